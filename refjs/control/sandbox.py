@@ -241,7 +241,7 @@ class Sandbox:
 
     def _is_stream_busy(self) -> bool:
         """Return whether a stream is in the middle of a long operation that can continue without time passing."""
-        if not any(each.is_running and each.broker.engine.gates.closed for each in self.members):
+        if not any(each.is_running and each.broker.engine.paused for each in self.members):
             return False
         deadlines = [*map(Member.next_timer_deadline, self.members), *[each[0] for each in self._scheduled[:1]]]
         return any(due is not None and due <= self.now for due in deadlines)

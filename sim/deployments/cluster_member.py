@@ -191,7 +191,7 @@ class Member(Machine[MemberEvent]):
         effects = self.node.step(event, now) if self.weakening is None else self.weakening.step(self.node, event, now)
         if effects:
             self._perform_effects(effects)
-        if self.node.broker.engine.gates.closed:
+        if self.node.broker.engine.paused:
             for cue in list_long_work_cues(self.node.broker):
                 self.server.emit_cue(cue)
 

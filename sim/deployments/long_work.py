@@ -17,6 +17,6 @@ def list_long_work_cues(broker: Broker) -> list[Cue]:
     for host in [host for streams in accounts for host in streams.hosts.values()]:
         if host.pause.is_on:
             cues.append(Cue.PAUSES_IN_AN_ENTRY if host.pause.applies else Cue.PAUSES_A_STREAM)
-        if host.gate.may_remove(0):
+        if host.pause.awaited or (host.pause.is_on and host.pause.applies):
             cues.append(Cue.REMOVES_IN_STEPS)
     return cues

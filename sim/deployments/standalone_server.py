@@ -100,7 +100,7 @@ class _Machine(Machine[Event]):
             self._audit_step(self.broker, event, effects)
         for effect in effects:
             self._perform_effect(effect)
-        if self.broker.engine.gates.closed:
+        if self.broker.engine.paused:
             for cue in list_long_work_cues(self.broker):
                 self._server.emit_cue(cue)
 

@@ -17,7 +17,7 @@ from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.deployments.long_work import LONG_WORK_CUES
 from sim.deployments.standalone_server import StandaloneServer
 from sim.faults import Ambush, Blow, Cue, Fate, Fault, Victim
-from sim.plans.actions import STREAM, Vary
+from sim.plans.actions import STREAM, Inspect, Vary
 from sim.plans.plan import Plan, with_small_sizes
 from sim.scenarios.configurations import Request
 from sim.scenarios.deliveries import ACK_POLICIES
@@ -32,6 +32,7 @@ from sim.world.setup import ALL_SIZES, Setup, SizeGroup
 _ELECTED_MS: Final = 1_200
 _HEAL_MS: Final = 6_000
 _END_MS: Final = 16_000
+_INSPECTION_MS: Final = 70
 _QUICKER: Final = 8
 _MESSAGES: Final = 90
 _OPERATIONS: Final = 3
@@ -86,7 +87,10 @@ def _generate_plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
     )
     stop = partial(_generate_stop, rng, is_cluster=len(servers) > 1)
     faults = tuple(stop(cue) for cue in LONG_WORK_CUES)
-    return Plan(_HEAL_MS, _END_MS, faults, (_generate_client(rng, len(servers)),), setup)
+    client = _generate_client(rng, len(servers))
+    # The first client waits for each response, so only a second one can ask in the middle of an operation.
+    readers = (Inspect(_ELECTED_MS, "i", _INSPECTION_MS),) if rng.below(2) else ()
+    return Plan(_HEAL_MS, _END_MS, faults, (client, *readers), setup)
 
 
 def _generate_stop(rng: Rng, cue: Cue, *, is_cluster: bool) -> Fault:

@@ -42,7 +42,7 @@ class Cue(StrEnum):
     HOLDS_PART_OF_A_SNAPSHOT = "holds_part_of_a_snapshot"
     INSTALLS_A_SNAPSHOT = "installs_a_snapshot"
     REMOVES_IN_STEPS = "removes_in_steps"
-    """The server ends a turn in the middle of a large removal, such as a purge."""
+    """The server ends a turn in the middle of a large removal, or while requests wait for one to commit."""
     PAUSES_A_STREAM = "pauses_a_stream"
     """The server ends a turn in the middle of a search, a checkpoint or the start of a stream's consumers."""
     PAUSES_IN_AN_ENTRY = "pauses_in_an_entry"

@@ -20,7 +20,6 @@ from refjs.core.engine.jobs import JobQueue
 from refjs.core.engine.logs import Logs
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.outputs import Outputs
-from refjs.core.engine.read_gate import ReadGates
 from refjs.core.engine.receipts import Receipts
 from refjs.core.engine.router import Router
 from refjs.core.engine.secrets import Secrets
@@ -29,6 +28,7 @@ from refjs.core.engine.turn import Turn
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.storage.body_store import UnreadableMessage
 from refjs.core.storage.disk import DiskError
+from refjs.core.storage.log import LogPause
 from refjs.core.subject.grammar import has_wildcards, matches
 from refjs.core.types.log_line import Level, LogLine
 from refjs.core.types.rng import Rng
@@ -86,9 +86,9 @@ class Engine:
 
     __slots__ = (
         "_discarded", "_freeing", "_last_logged", "_listeners", "accounts", "audit", "awake", "backlog", "batches_open",
-        "block_codec", "checks", "closed", "cluster_view", "consumer_stops", "crypto", "fast_batches_open", "gates",
+        "block_codec", "checks", "closed", "cluster_view", "consumer_stops", "crypto", "fast_batches_open",
         "hooks", "is_jetstream_ended", "lines", "logs", "now", "on_entry_applied",
-        "options", "outputs", "postponed", "profile", "receipts", "rng",
+        "options", "outputs", "paused", "postponed", "profile", "receipts", "rng",
         "router", "secrets", "shutdown_hooks", "timers", "turn", "zones",
     )  # fmt: skip
 
@@ -122,7 +122,8 @@ class Engine:
         self.timers = Timers()
         self.consumer_stops = JobQueue(self.timers, self.turn)
         """Stops the consumers of the streams that this server no longer leads."""
-        self.gates = ReadGates(self.timers, self.time)
+        self.paused: list[LogPause] = []
+        """The pauses of the streams whose requests wait."""
         self.backlog = Backlog(self.timers, self._resume_backlog, self._log_loop_message_drop)
         self.is_jetstream_ended = False
         """Whether JetStream has shut down although the options enable it."""

@@ -135,7 +135,7 @@ class DeleteConsumer:
 
 @final
 class ReleaseForConsumer:
-    """One step of deleting a consumer: remove the messages in ``[start, end)`` that no other consumer needs.
+    """A step with which 0.6.0 deleted a consumer: remove the messages in ``[start, end)`` that no other consumer needs.
 
     The consumer itself is deleted by a separate ``DeleteConsumer`` entry after its messages have been removed.
     """
@@ -150,7 +150,7 @@ class ReleaseForConsumer:
 
 @final
 class RemoveUnneeded:
-    """One step of switching to interest retention: remove the messages in ``[start, end)`` that no consumer needs."""
+    """Remove the messages in ``[start, end)`` that no consumer needs."""
 
     __slots__ = ("end", "start")
 
@@ -161,7 +161,7 @@ class RemoveUnneeded:
 
 @final
 class BeginRemoval:
-    """Records that the leader has begun to prepare the entry ``last`` by removing messages in steps.
+    """Records that the leader has begun a removal that ends with the entry ``last`` (``streams.removals``).
 
     The replica remembers ``last`` until it has applied an equal entry, so that the next leader finishes the removal.
     It needs ``RULES_11``.

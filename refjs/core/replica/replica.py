@@ -60,6 +60,7 @@ from refjs.core.stream.entries import (
     Removal,
     Removed,
     Stored,
+    StreamEntry,
     TrimPerSubject,
     TrimRange,
 )
@@ -87,7 +88,7 @@ from refjs.core.types.message import StoredMessage
 from refjs.core.types.plain import decode_stream_config
 from refjs.core.types.profile import Profile
 from refjs.core.types.rule_set import RULES_7, RULES_8, RULES_11
-from refjs.core.types.steps import Steps, finish, sort_in_steps, split_into_chunks
+from refjs.core.types.steps import Steps, call_between_steps, finish, sort_in_steps, split_into_chunks
 from refjs.core.types.units import Nanos, Seq, Subject
 
 _EVERYTHING: Final[list[Subject]] = [b">"]
@@ -119,8 +120,7 @@ class Replica:
         self.sizes = self.stream.store.sizes
         self._chunk = self.sizes.chunk
         self.revision = 0
-        """The revision of the stream's configuration that this replica has applied, or 0 before the stream is created.
-        """
+        """The revision of the configuration that this replica has applied, or 0 before the stream is created."""
         self.restoring = False
         """Whether a restore is in progress and more parts of the backup are expected."""
         self.positions = Positions()
@@ -388,6 +388,16 @@ class Replica:
                 consumer.purged(store.first_seq)
             yield len(filters)
 
+    def _apply_to_stream(self, entry: StreamEntry, *, purged: bool = False) -> Steps[Outcome]:
+        """Apply an entry, and report the removed messages in chunks, so that they are not all in memory at once."""
+
+        def report() -> None:
+            must_count_markers = self.consumers and not purged and self.stream.config.subject_delete_marker_ttl
+            if len(self.stream.removed) >= self._chunk and not must_count_markers:
+                self._notify_consumers_of_removals(self.stream.take_removed_messages(), purged=purged)
+
+        return call_between_steps(self.stream.apply_in_steps(entry), report)
+
     def report_removals(self, *, purged: bool = False) -> Steps[None]:
         """Tell the consumers of the messages that the stream has removed."""
         removed = self.stream.take_removed_messages()
@@ -451,7 +461,7 @@ class Replica:
 
     def _remove_purged_messages(self, entry: Purge | PurgeRange) -> Steps[Outcome]:
         """Remove the messages that a purge selects, without moving the consumers forward."""
-        outcome = yield from self.stream.apply_in_steps(entry)
+        outcome = yield from self._apply_to_stream(entry, purged=True)
         yield from self.report_removals(purged=True)
         if isinstance(outcome, Removed):
             self.is_emptied |= outcome.count > 0 and not len(self.stream.store)
@@ -461,7 +471,7 @@ class Replica:
         self, entry: Expire | DeleteMessage | MessageLost | TrimRange | TrimPerSubject
     ) -> Steps[Outcome]:
         to_remove = self.stream.store.get(entry.seq) if isinstance(entry, DeleteMessage) and entry.erases else None
-        outcome = yield from self.stream.apply_in_steps(entry)
+        outcome = yield from self._apply_to_stream(entry)
         if to_remove is not None and isinstance(outcome, Removed):
             self.erased.append(to_remove)
         if isinstance(outcome, Removed):
@@ -523,7 +533,7 @@ class Replica:
 
     def _apply_stream_config(self, entry: Configure) -> Steps[Outcome]:
         before = self.stream.config.retention
-        outcome = yield from self.stream.apply_in_steps(entry)
+        outcome = yield from self._apply_to_stream(entry)
         if isinstance(outcome, Removed):
             yield from self._notify_consumers_of_markers(outcome.markers)
         yield from retention.apply_policy_change(

@@ -53,10 +53,8 @@ def remove_unless_needed(stream: Stream, seqs: list[Seq], interested: Interested
         yield len(chunk)
 
 
-def find_unneeded_messages(
-    stream: Stream, interested: Interested, most: int = 1 << 60, *, unwanted: bool = True
-) -> Steps[list[Seq]]:
-    """Return the messages that no consumer needs, oldest first. The search ends after more than ``most`` of them.
+def find_unneeded_messages(stream: Stream, interested: Interested, *, unwanted: bool) -> Steps[list[Seq]]:
+    """Return the messages that no consumer needs, oldest first.
 
     Messages that match no consumer's filter are included only if ``unwanted`` is true.
 
@@ -76,8 +74,6 @@ def find_unneeded_messages(
     found: list[Seq] = []
     for messages in walk_messages(store, start, end, lambda subject: subject in candidates):
         found += [m.seq for m in messages if not any(consumer.awaits(m.seq) for consumer in candidates[m.subject])]
-        if len(found) > most:
-            break
         yield 4 + len(messages) // 2
     return found
 

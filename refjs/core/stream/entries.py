@@ -89,7 +89,7 @@ class Purge:
 
 @final
 class PurgeRange:
-    """One step of an incremental purge: remove the messages in ``[start, end)`` that match ``subject``.
+    """A step of a purge by 0.6.0 or earlier: remove the messages in ``[start, end)`` that match ``subject``.
 
     An empty ``subject`` matches every message. During an incremental purge, consumers skip past the purged messages
     only when the final ``Purge`` entry is applied.
@@ -164,7 +164,7 @@ class MessageLost:
 class TrimRange:
     """Remove all messages in ``[start, end)``, as one step of enforcing a lowered stream limit.
 
-    The leader proposes ``TrimRange`` entries when an update lowers ``max_msgs``, ``max_bytes`` or ``max_age``.
+    Up to 0.6.0, the leader proposed this entry if an update lowered ``max_msgs``, ``max_bytes`` or ``max_age``.
     """
 
     __slots__ = ("end", "start", "timestamp")
@@ -177,7 +177,7 @@ class TrimRange:
 
 @final
 class TrimPerSubject:
-    """One step of incrementally enforcing a ``max_msgs_per_subject`` that was lowered to ``limit``.
+    """A step with which 0.6.0 and earlier enforced a ``max_msgs_per_subject`` that was lowered to ``limit``.
 
     For each message in ``[start, end)``, remove the oldest message of its subject if the subject is over the limit.
     """

@@ -2,8 +2,7 @@
 
 The order in which stream limits are enforced affects which messages remain. Applying ``max_msgs`` before
 ``max_msgs_per_subject`` can leave fewer messages than the reverse order. ``Stream`` follows ``ENFORCEMENT_ORDER`` when
-it applies a new configuration. A leader that removes excess messages in steps (``jetstream.streams.incremental``) also
-follows ``ENFORCEMENT_ORDER``, so the same messages remain as after a single-step update.
+it applies a new configuration.
 """
 
 from __future__ import annotations

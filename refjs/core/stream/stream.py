@@ -663,7 +663,7 @@ class Stream:
 
     def _configure(self, entry: Configure) -> Steps[Outcome]:
         """Apply a new configuration, and remove the messages that exceed its limits (STR-UPD-007)."""
-        before, old = len(self.store), self.config
+        before, old, self.timestamp = len(self.store), self.config, max(self.timestamp, entry.timestamp)
         yield from self.window.forget_in_steps(entry.timestamp)
         self.config = decode_stream_config(entry.config)
         self.takes_any = _takes_any(self.config)

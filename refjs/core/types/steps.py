@@ -8,7 +8,7 @@ has no effect on its result, provided that nothing else changes the stream meanw
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from itertools import islice
 from typing import Final
 
@@ -30,6 +30,18 @@ def finish[T](steps: Steps[T]) -> T:
     except StopIteration as stop:
         result: T = stop.value
         return result
+
+
+def call_between_steps[T](steps: Steps[T], callback: Callable[[], None]) -> Steps[T]:
+    """Run ``steps``, and call ``callback`` after each but the last."""
+    while True:
+        try:
+            work = next(steps)
+        except StopIteration as stop:
+            result: T = stop.value
+            return result
+        callback()
+        yield work
 
 
 def split_into_chunks[T](items: Iterable[T], size: int) -> Iterator[list[T]]:

@@ -7,5 +7,5 @@
   ``applied_entries`` compares the result with the replica's.
 - ``requests`` pairs each response with its request. ``responses`` compares the responses to reads with the model, and
   ``refusals`` asks the reference whether a refused request should have succeeded.
-- ``long_removals`` judges what clients see while a removal takes several entries.
+- ``serial_order`` demands that no client sees a part of a removal.
 """

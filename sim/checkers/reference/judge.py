@@ -15,18 +15,18 @@ from refjs.core.broker.broker import Broker
 from refjs.core.consumer.consumer import Applied
 from refjs.core.engine.observer import Change
 from refjs.core.jetstream.streams.stream_host import StreamHost
-from refjs.core.replica.entries import Adopt, CreateConsumer, ForConsumer, GroupEntry
+from refjs.core.replica.entries import Adopt, CreateConsumer, GroupEntry
 from refjs.core.storage.body_store import LostBodyError, UnreadableMessage
 from refjs.core.stream.copied import Unexpected
 from refjs.core.types.message import LostMessage, Message
 from refjs.core.types.units import SECOND, Nanos, Seq
 from sim.checkers.online.replica_audit import Auditor
 from sim.checkers.reference.applied_entries import compare_entry
-from sim.checkers.reference.long_removals import LongRemovals
 from sim.checkers.reference.model import START, Compared, UnmodelledError
 from sim.checkers.reference.overdue import list_overdue_timers
 from sim.checkers.reference.replay import Replay
 from sim.checkers.reference.response_judge import ResponseJudge
+from sim.checkers.reference.serial_order import SerialOrder
 from sim.checkers.reference.term import Term, Totals, can_read
 from sim.histories.records import REFERENCE, EntriesJudged, Quieted
 from sim.world.disk import SimDisk
@@ -82,8 +82,6 @@ class ReferenceJudge:
                     term = self._find_term(host)
                 if term is None:
                     continue
-                if term.removals.is_taking_over:
-                    term.removals.note_takeover(host)
                 if not host.replica.begun or not term.removed_at:
                     term.removed_at = now
                 elif now - term.removed_at > _STALLED:
@@ -166,13 +164,6 @@ class ReferenceJudge:
 
     # -- entries --------------------------------------------------------------------------------------------------
 
-    def on_entry_proposed(self, group: str, entry: GroupEntry) -> None:
-        """Note when a removal or an expiry check begins."""
-        if not isinstance(entry, ForConsumer) and (host := self._find_host(group)) is not None:
-            term = self._find_term(host)
-            if term is not None and term.replay is not None:
-                term.removals.note_proposal(host, term.replay.stream, entry)
-
     def on_long_entry_started(self, group: str, entry: GroupEntry) -> None:
         """Note an entry that a stop may interrupt."""
         if group in self._terms:
@@ -193,7 +184,7 @@ class ReferenceJudge:
             self._responses.requests.doubt_batches()
         if term.replay is None:
             term.totals.skipped[term.obstacle or "a new leader"] += 1
-            term.removals = LongRemovals(host, has_missed_entries=True)
+            term.order = SerialOrder(host, has_missed_entries=True)
             if not term.obstacle or change.position % _RETRY == 0:
                 self._start_model(term, host)
         elif not self._judge_entry(term, term.replay, host, change) or len(change.replica.stream.store) > MESSAGES_MAX:
@@ -209,7 +200,7 @@ class ReferenceJudge:
         if isinstance(entry, CreateConsumer) and entry.name not in replay.consumers:
             term.totals.responses[START] += 1
         for delivery in change.outcome.deliveries if isinstance(change.outcome, Applied) else ():
-            term.record(term.removals.judge_read(stream, delivery.seq))
+            term.record(term.order.judge_read(host, stream, delivery.seq))
         try:
             is_equal = not term.record(compare_entry(change, replay))
         except UnmodelledError as error:
@@ -218,7 +209,7 @@ class ReferenceJudge:
         except _READ_ERRORS:
             term.totals.skipped[_UNREADABLE] += 1
             is_equal = False
-        term.record(term.removals.judge_entry(host, stream, change, replay.removed))
+        term.record(term.order.judge_entry(stream, change))
         return is_equal
 
     # -- requests -------------------------------------------------------------------------------------------------
@@ -228,9 +219,7 @@ class ReferenceJudge:
         host = self._find_host(group)
         term = self._find_term(host, may_start=False)
         if host is not None and term is not None and term.replay is not None:
-            term.record(term.removals.judge_count(term.replay.stream))
-            if host.replica.begun and host.log.leads():
-                term.record([("count during a removal", "an unfinished one", "all or nothing")])
+            term.record(term.order.judge_read(host, term.replay.stream))
 
     def on_request(self, message: Message) -> None:
         """Remember a request until its response."""

@@ -242,7 +242,7 @@ class Replay:
         return []
 
     def _remove_in_range(self, step: _Step) -> None:
-        """Apply one step of a long removal. ``long_removals`` judges what clients see between the steps."""
+        """Apply one step of a removal that 0.6.0 has logged."""
         stream = self.stream
         inside = [each for each in stream.messages if step.start <= each.seq < step.end]
         match step:

@@ -86,7 +86,7 @@ class ResponseJudge:
         name, seq = headers.get(block, b"Nats-Stream"), headers.get(block, b"Nats-Sequence")
         if name and seq and seq.isdigit():
             term, replay = self._find_model(streams, name.decode(errors="replace"))
-            term.record(term.removals.judge_read(replay.stream, int(seq)))
+            term.record(term.order.judge_read(streams.hosts[name.decode()], replay.stream, int(seq)))
 
     def _record(self, term: Term, kind: str, compared: Iterable[Compared]) -> None:
         term.record(compared)
@@ -109,7 +109,7 @@ class ResponseJudge:
             self._record(term, CONSUMER_INFO, responses.compare_consumer_info(consumer, read_fields(answer.body)))
         elif words == "STREAM.MSG.GET":
             fields = read_fields(answer.body)
-            term.record(term.removals.judge_read(stream, fields["message"]["seq"]))
+            term.record(term.order.judge_read(streams.hosts[names[0]], stream, fields["message"]["seq"]))
             self._record(term, GET, responses.compare_message_get(stream, body, fields) if can_get else ())
         elif words == "DIRECT.GET" and can_get:
             self._record(term, GET, responses.compare_direct_get(stream, body, ".".join(names[1:]), answer))
@@ -144,7 +144,7 @@ class ResponseJudge:
         name, error = response.get("stream", ""), response["error"]
         (term, replay), code = self._find_model(streams, name), error["err_code"]
         if code in _WITHOUT_ROOM:
-            term.record(term.removals.judge_count(replay.stream))
+            term.record(term.order.judge_read(streams.hosts[name], replay.stream))
         if code in term.refused:  # The reference has judged its entry.
             term.refused.remove(code)
         elif not self._is_excused(streams, code) and not streams.hosts[name].log.is_overloaded:

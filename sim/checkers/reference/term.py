@@ -14,9 +14,9 @@ from refjs.core.replica.entries import ForConsumer, GroupEntry
 from refjs.core.replica.outcomes import PublishOutcomes
 from refjs.core.stream.entries import Refused
 from refjs.core.types.units import Nanos
-from sim.checkers.reference.long_removals import LongRemovals
 from sim.checkers.reference.model import Compared
 from sim.checkers.reference.replay import Replay
+from sim.checkers.reference.serial_order import SerialOrder
 from sim.world.disk import SimDisk
 
 Recorder = Callable[[str, int, Iterable[Compared]], bool]
@@ -39,7 +39,7 @@ class Term:
 
     def __init__(self, host: StreamHost, totals: Totals, recorder: Recorder) -> None:
         self.replica = id(host.replica)  # A reference to it would look like a leak.
-        self.group, self.totals, self.removals = host.assignment.group, totals, LongRemovals(host)
+        self.group, self.totals, self.order = host.assignment.group, totals, SerialOrder(host)
         self._recorder, self._index = recorder, 0
         self.began = host.engine.now
         self.replay: Replay | None = None

@@ -257,9 +257,9 @@ class ApiService:
         if decider.server not in ("", self._engine.options.server_name):
             return
         host = self._streams.hosts.get(stream)
-        if host is not None and host.gate.end and endpoint in _OF_ONE_STREAM:  # STR-LIM-015
+        if host is not None and host.waiting.must_wait and endpoint in _OF_ONE_STREAM:  # STR-LIM-015
             retry = partial(self._retry_request, decider=decider)
-            host.gate.defer_read(bind_request_to_sender(self._engine.router, message, retry))
+            host.waiting.add(bind_request_to_sender(self._engine.router, message, retry))
         elif decider.server and (refusal := owner.offline_error(words, stream)):
             self._serve_request(endpoint, tokens, message, refusal)
         elif owner.is_responsible_for(stream):

@@ -82,12 +82,12 @@ def answer_meta_query(
 def _answer_now_or_later(host: StreamHost, about: str, send_later: Callable[[Answers], None]) -> Answers:
     """Return the answer of a stream, or nothing if it cannot answer yet.
 
-    A stream that is removing messages in steps passes its answer to ``send_later`` afterwards (STR-LIM-015). That list
+    A paused stream passes its answer to ``send_later`` afterwards (STR-LIM-015). That list
     is empty if this server has stopped leading the stream.
     """
-    if not host.gate.end or about.startswith(_BEYOND):
+    if not host.waiting.must_wait or about.startswith(_BEYOND):
         return [(host.name, answer_meta_query_for_stream(host, about))]
-    host.gate.run_when_open(lambda: send_later(_answer_now_or_later(host, about, send_later) if host.leading else []))
+    host.waiting.add(lambda: send_later(_answer_now_or_later(host, about, send_later) if host.leading else []))
     return []
 
 

@@ -86,7 +86,7 @@ class LocalRestore(RestoreTarget):
 
     def read_info(self, report: Callable[[StreamInfo], None]) -> None:
         host = self._streams.hosts[self._config.name]
-        host.gate.run_when_open(lambda: report(host.info()))
+        host.waiting.run_or_add(lambda: report(host.info()))
 
 
 def restore_failed_error(refused: ApiError) -> ApiError:

@@ -29,7 +29,6 @@ from refjs.core.jetstream.api.paging import LIST_PAGE, NAMES_PAGE, page_of
 from refjs.core.jetstream.api.request import ApiRequest
 from refjs.core.jetstream.api.stream_moves import check_move_or_scale
 from refjs.core.jetstream.disk_space import has_room_for_secure_delete
-from refjs.core.jetstream.streams.incremental import purge_stream
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.replica.metadata_entries import AssignStream, MetaEntry, ReassignStream, RemoveStream
 from refjs.core.replica.outcomes import GroupOutcome
@@ -349,7 +348,7 @@ class StreamApi:
             elif isinstance(outcome, Removed):
                 request.answer(answers.encode_stream_purge_response(outcome.count))
 
-        purge_stream(host, Purge(asked.filter.encode(), asked.seq, asked.keep, host.timestamp()), answer)
+        host.propose(Purge(asked.filter.encode(), asked.seq, asked.keep, host.timestamp()), answer)
 
     def get_message(self, request: ApiRequest) -> None:
         """Reply with one stored message (STR-MGET)."""

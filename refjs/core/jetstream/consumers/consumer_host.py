@@ -26,7 +26,6 @@ from refjs.core.consumer.entries import (
     Skip,
 )
 from refjs.core.engine.engine import Engine, Worker
-from refjs.core.engine.read_gate import ReadGate
 from refjs.core.engine.timers import Timer
 from refjs.core.jetstream.api_level import requires_higher_level
 from refjs.core.jetstream.consumers import acks
@@ -53,6 +52,7 @@ from refjs.core.jetstream.consumers.reply_subjects import (
     v2_prefix,
 )
 from refjs.core.jetstream.consumers.sent_deliveries import SentDeliveries, needs_receipts
+from refjs.core.jetstream.waiting_requests import WaitingRequests
 from refjs.core.replica.entries import ForConsumer, GroupEntry
 from refjs.core.replica.outcomes import GroupOutcome
 from refjs.core.replica.replica import Replica
@@ -128,7 +128,7 @@ class StreamGroup(ABC):
     replica: Replica
     advisories: Advisories
     pending_changes: PendingChanges
-    gate: ReadGate
+    waiting: WaitingRequests
     leadership: Leadership
 
     @abstractmethod
@@ -195,7 +195,7 @@ class ConsumerHost(Worker):
         self._unmatched: tuple[Seq, Seq] = (0, 0)
         self._unmatched_revision = 0
         """The range that a long search has found to hold no matching message, and the consumer's revision then."""
-        self._awaits_gate = False
+        self._awaits_stream = False
         self._on_drained: Callable[[], None] = self.wake
         self._max_ack_pending = 0
         """The last known ``max_ack_pending``, which is used to detect an update of the limit."""
@@ -415,8 +415,8 @@ class ConsumerHost(Worker):
         if isinstance(service, PullRequests):
             if body != self._last_body:
                 self._last_body, self._last_demand = body, decode_pull_request(body)
-            if self._last_demand.no_wait and self._is_held_by_removal():  # Its status depends on ``num_pending``.
-                self.group.gate.defer_read(partial(self._retry_pull_request, reply, body))
+            if self._last_demand.no_wait and self.group.waiting.must_wait:  # Its status depends on ``num_pending``.
+                self.group.waiting.add(partial(self._retry_pull_request, reply, body))
             elif service.add_request(reply, self._last_demand):
                 self._searches = True
             if service.last_valid_request == self.engine.now:
@@ -431,16 +431,6 @@ class ConsumerHost(Worker):
         else:
             status = headers.build(b"409 %b" % (self._end_reason or self._leadership.end_reason).encode(), [])
             self.engine.router.post(self.account, reply, b"", len(status), status)
-
-    def _is_held_by_removal(self) -> bool:
-        """Return whether an unfinished removal may take a message that this consumer could deliver (STR-LIM-015)."""
-        end, consumer = self.group.gate.end, self.consumer
-        return end > 0 and (
-            consumer.next_seq < end
-            or len(consumer.first) > 0
-            or len(self.service.repeats) > 0
-            or 0 < consumer.pending.lowest_stream_seq() < end
-        )
 
     def _receive_flow_control_reply(self, message: Message) -> bool:
         service = self.service
@@ -486,10 +476,10 @@ class ConsumerHost(Worker):
             # The next pull request may again advance the consumer past messages that do not match its filters.
             self._searches = True
             return
-        if self.group.gate.end and self._is_held_by_removal():
-            if not self._awaits_gate:
-                self._awaits_gate = True
-                self._leadership.wake_after_gate(self.engine, self.group.gate, self._wake_after_gate)
+        if self.group.waiting.must_wait:
+            if not self._awaits_stream:
+                self._awaits_stream = True
+                self._leadership.wake_after_pause(self.engine, self.group.waiting, self._wake_after_pause)
             return
         if self._watched and self.consumer.config.inactive_threshold:
             self._idle.note_interest(self.engine.now, heard=self.service.active())
@@ -498,8 +488,8 @@ class ConsumerHost(Worker):
             self._propose_deliveries(self._plan_deliveries())
         self._set_timer()
 
-    def _wake_after_gate(self) -> None:
-        self._awaits_gate = False
+    def _wake_after_pause(self) -> None:
+        self._awaits_stream = False
         self.wake()
 
     def _is_timer_due(self) -> bool:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import final
 
 from refjs.core.engine.engine import Engine
-from refjs.core.engine.read_gate import ReadGate
+from refjs.core.jetstream.waiting_requests import WaitingRequests
 from refjs.core.types.steps import Steps
 
 
@@ -17,23 +17,23 @@ class Leadership:
     Its end silences all consumers at once. They are then stopped one by one, which can take several turns.
     """
 
-    __slots__ = ("_at_gate", "end_reason", "sending")
+    __slots__ = ("_to_wake", "end_reason", "sending")
 
     def __init__(self) -> None:
         self.end_reason = ""
         """The status text for the waiting pull requests (CON-PUL-017), or an empty string until the end."""
         self.sending: set[str] = set()
         """The consumers that await the receipt of a delivery."""
-        self._at_gate: list[Callable[[], None]] = []
+        self._to_wake: list[Callable[[], None]] = []
 
-    def wake_after_gate(self, engine: Engine, gate: ReadGate, wake: Callable[[], None]) -> None:
-        """Call ``wake`` after the next removal or pause has ended. Many consumers are woken over several turns."""
-        if not self._at_gate:
-            gate.defer_read(lambda: engine.start_job(self._wake_consumers()))
-        self._at_gate.append(wake)
+    def wake_after_pause(self, engine: Engine, waiting: WaitingRequests, wake: Callable[[], None]) -> None:
+        """Call ``wake`` after the stream's pause has ended. Many consumers are woken over several turns."""
+        if not self._to_wake:
+            waiting.add(lambda: engine.start_job(self._wake_consumers()))
+        self._to_wake.append(wake)
 
     def _wake_consumers(self) -> Steps[None]:
-        waiting, self._at_gate = self._at_gate, []
+        waiting, self._to_wake = self._to_wake, []
         for wake in waiting:
             wake()
             yield 1

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import final
 
 from refjs.core.engine.timers import Timer
-from refjs.core.jetstream.streams.incremental import SweptStream
+from refjs.core.jetstream.streams.stream_pause import PausedStream
 from refjs.core.storage.disk import DiskError
 from refjs.core.stream import paging
 from refjs.core.types.units import Nanos
@@ -15,7 +15,7 @@ from refjs.core.types.units import Nanos
 class BackgroundWork:
     """Moves one replica's older messages out of memory."""
 
-    def __init__(self, host: SweptStream) -> None:
+    def __init__(self, host: PausedStream) -> None:
         self._host = host
         self.spilling = Timer(self._spill_to_disk)
 

@@ -24,6 +24,7 @@ _TOKENS: Final = 5
 _SUBJECTS_MAX: Final = 1024
 _BYTES_MAX: Final = 64 << 20
 _LOST: Final = b"500 Message Lost"
+_DEPOSED: Final = b"409 Leadership Change"
 
 
 _READERS: Final = b"_sys_"
@@ -60,7 +61,8 @@ class DirectGet:
         self._account = account
         self._stream = host.replica.stream
         self._lose = host.remove_unreadable_message
-        self._gate = host.gate
+        self._waiting = host.waiting
+        self._leadership = host.leadership
         self._pause = host.pause
 
     def receive(self, message: Message) -> bool:
@@ -84,8 +86,10 @@ class DirectGet:
         last_of, is_multiple = _encode_subject(request.last_by_subj), bool(request.multi_last or request.batch)
         if request.refusal:
             self._send_status(reply, request.refusal.encode())
-        elif self._pause.is_on or (is_multiple and self._gate.end):
-            self._defer_request(reply, request)
+        elif self._leadership.end_reason:  # The request has waited.
+            self._send_status(reply, _DEPOSED)
+        elif self._waiting.must_wait:
+            self._waiting.add(partial(self._answer_request, reply, request))
         elif is_multiple or request.next_by_subj or has_wildcards(last_of):
             self._pause.read(self._search_and_answer(reply, request))
         else:
@@ -113,8 +117,6 @@ class DirectGet:
             self._send_status(reply, _LOST)
         elif message is None:
             self._send_status(reply, b"404 Message Not Found")
-        elif self._gate.end and self._gate.may_remove(message.seq):
-            self._defer_request(reply, request)
         elif self._report_if_message_lost(message):
             self._send_status(reply, _LOST)
         else:
@@ -124,15 +126,6 @@ class DirectGet:
         """Return whether a counter has lost a total that would be returned instead of ``found`` (STR-CTR-006)."""
         losses, seq = self._stream.lost_totals, 0 if found is None else found.seq
         return bool(losses.seqs) and losses.check_latest(_encode_subject(pattern), seq, up_to) is not None
-
-    def _defer_request(self, reply: Subject, request: DirectGetRequest) -> None:
-        self._gate.defer_read(partial(self._retry_request, reply, request, self._gate.abandoned))
-
-    def _retry_request(self, reply: Subject, request: DirectGetRequest, abandoned: int) -> None:
-        if abandoned == self._gate.abandoned:
-            self._answer_request(reply, request)
-        else:  # This replica may hold the result of half a removal.
-            self._send_status(reply, b"409 Leadership Change")
 
     def _report_read_error(self, reply: Subject, error: UnreadableMessage) -> None:
         """End a response with an error, so that the client does not take the message for a deleted one."""
@@ -150,9 +143,7 @@ class DirectGet:
         if pending == 0 and request.batch > 0:
             self._send_status(reply, b"404 Message Not Found")
         else:
-            self._continue_batch(
-                reply, self._stream_batch(reply, request, patterns, start, pending), self._gate.abandoned
-            )
+            self._continue_batch(reply, self._stream_batch(reply, request, patterns, start, pending))
 
     def _stream_batch(
         self, reply: Subject, request: DirectGetRequest, patterns: list[Subject], seq: Seq, pending: int
@@ -167,15 +158,15 @@ class DirectGet:
             yield self._send_in_batch(reply, batch, message)
         self._send_status(reply, b"204 EOB", _encode_progress(batch))
 
-    def _continue_batch(self, reply: Subject, steps: Steps[None], abandoned: int, *, is_first: bool = True) -> None:
+    def _continue_batch(self, reply: Subject, steps: Steps[None], *, is_first: bool = True) -> None:
         """Send one turn's worth of a batch. A slow client delays only its own batch."""
-        engine, again = self._engine, partial(self._continue_batch, reply, steps, abandoned, is_first=False)
+        engine, again = self._engine, partial(self._continue_batch, reply, steps, is_first=False)
         if self._stream.store.is_gone:
             return
-        if abandoned != self._gate.abandoned:
-            self._send_status(reply, b"409 Leadership Change")
-        elif self._gate.end:
-            self._gate.defer_read(again)
+        if self._leadership.end_reason:
+            self._send_status(reply, _DEPOSED)
+        elif self._waiting.must_wait:
+            self._waiting.add(again)
         elif engine.outputs.is_blocked(self._account, reply):
             engine.outputs.call_when_drained(again)
         elif is_first or self._account.has_interest(reply):

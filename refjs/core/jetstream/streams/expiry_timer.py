@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from typing import Final, final
 
-from refjs.core.engine.read_gate import EXPIRY
 from refjs.core.engine.timers import Timer
 from refjs.core.jetstream.streams.expiring_entries import make_expire_entry
-from refjs.core.jetstream.streams.incremental import SweptStream, next_expire_timestamp
-from refjs.core.stream.search import first_seq_since_time
-from refjs.core.types.units import MILLISECOND, Nanos, Seq
+from refjs.core.jetstream.streams.stream_pause import PausedStream
+from refjs.core.types.units import MILLISECOND, Nanos
 
 _PACE: Final = 250 * MILLISECOND
 """The minimum interval between checks for expired messages."""
@@ -19,24 +17,22 @@ _PACE: Final = 250 * MILLISECOND
 class ExpiryTimer:
     """The timer for one stream's next ``Expire`` entry. It runs only while the stream's leader serves clients."""
 
-    def __init__(self, host: SweptStream) -> None:
+    def __init__(self, host: PausedStream) -> None:
         self._host = host
         self._is_running = False
         self._checked_at: Nanos = 0
-        self._unfinished: Nanos = 0
-        """The time of the expiry check for which readers are waiting, or 0 if there is none."""
         self.is_proposed = False
         """Whether an ``Expire`` entry has been proposed but not yet committed."""
-        self.timer = Timer(self._propose_expiry)
+        self.timer = Timer(self._check_expiry)
 
     def start(self) -> None:
         """Start to expire messages. Readers wait until those that expired without a leader have been removed."""
         self._is_running = True
-        engine, stream = self._host.engine, self._host.replica.stream
-        deadline = stream.next_deadline()
-        if deadline is not None and deadline <= engine.now:
-            self._hold_readers(engine.now, stream.store.last_seq + 1)
-            engine.timers.set(self.timer, engine.now)
+        host, now = self._host, self._host.engine.now
+        if host.pause.defers:  # The entry that is being applied may change the deadline.
+            host.pause.defer(self.start)
+        elif (deadline := host.replica.stream.next_deadline()) is not None and deadline <= now:
+            self._propose_expiry(now, pauses=True)
         else:
             self.schedule_next_expiry()
 
@@ -44,7 +40,6 @@ class ExpiryTimer:
         """Stop expiring messages, and stop waiting for an entry that may never be committed."""
         self._is_running = False
         self.is_proposed = False
-        self._unfinished = 0
         self._host.engine.timers.set(self.timer, None)
 
     def note_expiry_check(self) -> None:
@@ -58,9 +53,6 @@ class ExpiryTimer:
         The timer is never postponed, even if the message that was due to expire first has been removed.
         """
         deadline = None
-        if self._unfinished and not self.is_proposed:
-            self._host.engine.timers.set_for_next_turn(self.timer)
-            return
         if self._is_running and not self.is_proposed:
             deadline, pending = self._host.replica.stream.next_deadline(), self.timer.deadline
             if deadline is not None:
@@ -71,41 +63,25 @@ class ExpiryTimer:
                 return
         self._host.engine.timers.set(self.timer, deadline)
 
-    def on_expiry_applied(self, timestamp: Nanos) -> None:
-        """Record that an ``Expire`` entry was applied, and let the readers continue if it was the last step."""
+    def on_expiry_applied(self) -> None:
+        """Record that an ``Expire`` entry was applied."""
         self.is_proposed = False
-        if self._unfinished and timestamp >= self._unfinished:
-            # The readers get this turn, even if the steps took longer than the interval between two checks.
-            self._checked_at = max(self._unfinished, self._host.engine.now + 1 - _PACE)
-            self._unfinished = 0
-            self._host.gate.open(EXPIRY)
+        # The requests that have waited get this turn, even if the entry took longer than the interval between checks.
+        self._checked_at = max(self._checked_at, self._host.engine.now + 1 - _PACE)
 
-    def _hold_readers(self, now: Nanos, end: Seq) -> None:
-        self._unfinished = now
-        self._host.gate.close(EXPIRY, end)
+    def _check_expiry(self, now: Nanos) -> None:
+        if self._host.pause.defers:
+            self._host.pause.defer(self.schedule_next_expiry)
+        else:
+            self._propose_expiry(now, pauses=False)
 
-    def _propose_expiry(self, now: Nanos) -> None:
-        # A check keeps its time during all steps. Otherwise, a fast publisher could keep it from ever finishing.
-        host, until = self._host, self._unfinished or now
-        if host.pause.is_on:
-            host.engine.timers.set_for_next_turn(self.timer)
-            return
-        if not (self._unfinished and host.gate.is_urgent):
-            until = next_expire_timestamp(host, until)
-        if not self._unfinished:
-            self._checked_at = now
-            if until < now:
-                store, config = host.replica.stream.store, host.replica.stream.config
-                is_anywhere = config.allow_msg_ttl
-                end = store.last_seq + 1 if is_anywhere else first_seq_since_time(store, now - config.max_age + 1)
-                self._hold_readers(now, end)
-        self._propose_expire_entry(until)
-
-    def _propose_expire_entry(self, until: Nanos) -> None:
-        host = self._host
-        self.is_proposed = True
+    def _propose_expiry(self, now: Nanos, *, pauses: bool) -> None:
+        host, config = self._host, self._host.replica.stream.config
+        self.is_proposed, self._checked_at = True, now
         # Delete markers get the timestamp of the ``Expire`` entry.
-        config = host.replica.stream.config
-        timestamp = host.timestamp() if config.subject_delete_marker_ttl > 0 else until
-        host.propose(make_expire_entry(config, timestamp))
+        entry = make_expire_entry(config, host.timestamp() if config.subject_delete_marker_ttl > 0 else now)
+        if pauses:
+            host.propose_and_pause(entry)
+        else:
+            host.propose(entry)
         self.schedule_next_expiry()

@@ -130,7 +130,7 @@ class GroupRestore(RestoreTarget):
         self._engine.timers.set(self._timer, now + _RETRY_INTERVAL)
 
     def read_info(self, report: Callable[[StreamInfo], None]) -> None:
-        self._group.gate.run_when_open(lambda: report(self._build_info()))
+        self._group.waiting.run_or_add(lambda: report(self._build_info()))
 
     def _build_info(self) -> StreamInfo:
         info = self._group.info()

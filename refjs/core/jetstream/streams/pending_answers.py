@@ -11,8 +11,8 @@ from typing import final
 from refjs.core.account.account import Account
 from refjs.core.api_json import answers
 from refjs.core.engine.engine import Engine
-from refjs.core.engine.read_gate import ReadGate
 from refjs.core.jetstream.consumers.advisories import Advisories
+from refjs.core.jetstream.consumers.consumer_host import StreamGroup
 from refjs.core.types.records import StreamInfo
 from refjs.core.types.units import Subject
 
@@ -24,9 +24,14 @@ class PendingAnswers:
     """The deferred responses of one stream; the ``info`` callback supplies the stream info for each response."""
 
     def __init__(
-        self, engine: Engine, account: Account, advisories: Advisories, info: Callable[[], StreamInfo], gate: ReadGate
+        self,
+        engine: Engine,
+        account: Account,
+        advisories: Advisories,
+        info: Callable[[], StreamInfo],
+        host: StreamGroup,
     ) -> None:
-        self._gate = gate
+        self._host = host
         self._engine = engine
         self._account = account
         self._advisories = advisories
@@ -68,14 +73,14 @@ class PendingAnswers:
     def send_or_discard_queued(self, *, leading: bool) -> None:
         """Send all queued responses and advisories if this replica is the leader, and otherwise discard them."""
         pending_answers, self._pending_answers = self._pending_answers, []
-        abandoned = self._gate.abandoned
+        leadership = self._host.leadership
 
         def say_all() -> None:
-            for say in pending_answers if abandoned == self._gate.abandoned else []:
+            for say in pending_answers if not leadership.end_reason else []:
                 say()
 
         if leading and pending_answers:
-            self._gate.run_when_open(say_all)  # The responses include the stream's state (STR-LIM-015).
+            self._host.waiting.run_or_add(say_all)  # The responses include the stream's state (STR-LIM-015).
 
     def _send_create_response(self, reply: Subject, *, did_create: bool) -> None:
         self._send_response(

@@ -9,7 +9,7 @@ from refjs.core.account.account import Account
 from refjs.core.consumer.consumer import Consumer
 from refjs.core.jetstream.consumers.consumer_host import ConsumerHost
 from refjs.core.jetstream.streams.expiry_timer import ExpiryTimer
-from refjs.core.jetstream.streams.incremental import SweptStream
+from refjs.core.jetstream.streams.group_restore import RestoringGroup
 from refjs.core.jetstream.streams.leader_advisories import LeaderAdvisories
 from refjs.core.jetstream.streams.scheduler import Scheduler
 from refjs.core.jetstream.streams.stream_reports import publish_terminated
@@ -49,7 +49,7 @@ from refjs.core.types.steps import Steps, split_into_chunks
 from refjs.core.types.units import Seq
 
 
-class ServedStream(SweptStream):
+class ServedStream(RestoringGroup):
     """What the follow-up of a rare entry needs from the stream's host."""
 
     account: Account
@@ -125,7 +125,7 @@ def follow_up_rare_entry(host: ServedStream, entry: RareEntry, outcome: GroupOut
         case ReleaseForConsumer() | BeginRemoval():
             pass
         case Expire():
-            host.expiry.on_expiry_applied(entry.timestamp)
+            host.expiry.on_expiry_applied()
             host.on_removal_or_config_change(entry)
         case Fire():
             _on_schedule_fired(host, entry.seq, outcome)

@@ -11,10 +11,10 @@ from heapq import heapify, heappop, heappush
 from typing import Final, final
 
 from refjs.core.engine.engine import Engine
-from refjs.core.engine.read_gate import ReadGate
 from refjs.core.engine.timers import Timer
 from refjs.core.jetstream.disk_space import has_disk_space
 from refjs.core.jetstream.streams.schedule_endings import choose_schedule_ending_rules
+from refjs.core.jetstream.waiting_requests import WaitingRequests
 from refjs.core.storage.body_store import LostBodyError, UnreadableMessage
 from refjs.core.stream.cron import Offset
 from refjs.core.stream.entries import Fire
@@ -44,7 +44,7 @@ class Scheduler:
 
     The ``propose`` callback appends the log entry that fires a schedule, and ``timestamp`` supplies the time for that
     entry. The ``stored_as`` callback applies the stream's subject transform. The ``lose`` callback is called for each
-    message that cannot be read from disk. No schedule fires while ``gate`` is closed.
+    message that cannot be read from disk. No schedule fires while the stream is paused.
     """
 
     def __init__(
@@ -54,9 +54,9 @@ class Scheduler:
         timestamp: Callable[[], Nanos],
         stored_as: Callable[[Subject], Subject],
         lose: Callable[[LostMessage], None],
-        gate: ReadGate,
+        waiting: WaitingRequests,
     ) -> None:
-        self._gate = gate
+        self._waiting = waiting
         self._lose = lose
         self._engine = engine
         self._propose = propose
@@ -146,8 +146,8 @@ class Scheduler:
         self._waits_for = 0
         stream = self._stream
         while stream is not None and self._due and self._due[0][0] <= now:
-            if self._gate.end:  # The schedule or its source may be among the messages that are being removed.
-                self._gate.defer_read(lambda: self._fire_due_schedules(self._engine.now))
+            if self._waiting.must_wait:  # The schedule or its source may be among the messages that are being removed.
+                self._waiting.add(lambda: self._fire_due_schedules(self._engine.now))
                 return
             if not has_disk_space(self._engine, stream.config.storage, 0):
                 break  # The timer tries again, and the schedule fires after there is room.

@@ -113,10 +113,10 @@ class SourceReader(Worker):
     """Copies messages from one origin stream; ``key`` identifies the source, or is ``MIRROR`` for a mirror."""
 
     __slots__ = (
-        "_account", "_answering", "_delivery", "_early", "_engine", "_error", "_failures", "_flow", "_gated", "_group",
+        "_account", "_answering", "_delivery", "_early", "_engine", "_error", "_failures", "_flow", "_group",
         "_heard", "_held", "_held_until", "_identity", "_in_flight", "_is_new_origin", "_kind", "_lag", "_level",
         "_made", "_name", "_offset", "_origin_time", "_phase", "_seq", "_stalls", "_subscriptions", "_timer",
-        "_transforms", "_unheard", "_was_refused", "key", "source",
+        "_transforms", "_unheard", "_waiting", "_was_refused", "key", "source",
     )  # fmt: skip
 
     def __init__(  # noqa: PLR0915 - one statement per field
@@ -158,8 +158,8 @@ class SourceReader(Worker):
         """These two fields describe the same message, as in ``Position``."""
         self._early: list[Message] = []
         """The messages that the origin stream delivered before it responded to the request to create the consumer."""
-        self._gated: deque[Message] = deque()
-        """The messages that wait for a removal. Flow control requests wait too, which bounds their number."""
+        self._waiting: deque[Message] = deque()
+        """The messages that wait for the stream's pause. Flow control requests wait too, which bounds their number."""
         self._in_flight: deque[Seq] = deque()
         self._held: Publish | None = None
         """The copied message that the destination stream had no room to store."""
@@ -206,14 +206,14 @@ class SourceReader(Worker):
 
     def lag(self) -> int:
         """Return the known number of messages in the origin stream that have not been copied yet."""
-        return _UNKNOWN if self._heard is None else self._lag + len(self._in_flight) + len(self._gated)
+        return _UNKNOWN if self._heard is None else self._lag + len(self._in_flight) + len(self._waiting)
 
     def _close_subscriptions(self) -> None:
         for subscription in self._subscriptions:
             self._account.unsubscribe(subscription)
         self._subscriptions = []
         self._early = []
-        self._gated.clear()
+        self._waiting.clear()
         self._flow, self._stalls = b"", 0
         if self._unheard:
             self._engine.unwatch_interest(self._unheard, self)
@@ -426,24 +426,19 @@ class SourceReader(Worker):
         if self._phase is not _Phase.MESSAGES:
             return True
         self._heard = self._engine.now
-        if self._gated or self._awaits_removal():
-            if not self._gated:
-                self._group.gate.defer_read(self._release_gated_messages)
-            self._gated.append(message)
+        if self._waiting or self._group.waiting.must_wait:
+            if not self._waiting:
+                self._group.waiting.add(self._release_waiting_messages)
+            self._waiting.append(message)
         else:
             self._handle_delivery_or_status(message)
         return True
 
-    def _awaits_removal(self) -> bool:
-        """Return whether the stream is paused, or a counter's total may be about to be removed (STR-LIM-015)."""
-        group = self._group
-        return group.gate.end > 0 and (group.pause.is_on or group.replica.stream.config.allow_msg_counter)
-
-    def _release_gated_messages(self) -> None:
-        while self._gated and not self._awaits_removal():
-            self._handle_delivery_or_status(self._gated.popleft())
-        if self._gated:
-            self._group.gate.defer_read(self._release_gated_messages)
+    def _release_waiting_messages(self) -> None:
+        while self._waiting and not self._group.waiting.must_wait:
+            self._handle_delivery_or_status(self._waiting.popleft())
+        if self._waiting:
+            self._group.waiting.add(self._release_waiting_messages)
 
     def _handle_delivery_or_status(self, message: Message) -> None:
         delivered = parse_ack_subject(message.reply)

@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 from typing import Final, final
 
 from refjs.core.account.account import Account
 from refjs.core.account.subscription import Subscription
-from refjs.core.api_json import answers
 from refjs.core.consumer.consumer import Applied, Consumer
 from refjs.core.engine.engine import Engine
 from refjs.core.engine.logs import build_unreadable_log
 from refjs.core.engine.observer import start_entry_and_notify
-from refjs.core.engine.read_gate import UPDATE, ReadGate
 from refjs.core.engine.request_info import FAST_BATCH, original_reply
-from refjs.core.engine.router import Router
 from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
 from refjs.core.jetstream.account_quota import AccountQuota
@@ -46,19 +43,19 @@ from refjs.core.jetstream.streams.expiring_entries import make_adopt_entry
 from refjs.core.jetstream.streams.expiry_timer import ExpiryTimer
 from refjs.core.jetstream.streams.fast_batches import FastBatches
 from refjs.core.jetstream.streams.group_restore import GroupRestore, begin_restore
-from refjs.core.jetstream.streams.held_publishes import HeldPublishes
-from refjs.core.jetstream.streams.incremental import delete_consumer, resume_removal
 from refjs.core.jetstream.streams.leader_advisories import LeaderAdvisories
 from refjs.core.jetstream.streams.pending_answers import PendingAnswers
+from refjs.core.jetstream.streams.publishers import PubAcks, PublishBuffer
 from refjs.core.jetstream.streams.rare_entries import ServedStream, finish_entry, follow_up_rare_entry
+from refjs.core.jetstream.streams.removals import delete_consumer, finish_begun_removals
 from refjs.core.jetstream.streams.rollup_purges import RollupPurges
 from refjs.core.jetstream.streams.schedule_endings import raise_rules_if_ends_schedule
 from refjs.core.jetstream.streams.scheduler import Scheduler
 from refjs.core.jetstream.streams.sources import Sources
 from refjs.core.jetstream.streams.stream_pause import StreamPause
-from refjs.core.jetstream.streams.stream_reports import build_stream_info, encode_unstored_ack, publish_terminated
-from refjs.core.jetstream.streams.stream_updates import StreamUpdates
+from refjs.core.jetstream.streams.stream_reports import build_stream_info, publish_terminated
 from refjs.core.jetstream.streams.subject_mapping import make_subject_mapping
+from refjs.core.jetstream.waiting_requests import WaitingRequests
 from refjs.core.replica.entries import (
     Adopt,
     DeleteConsumer,
@@ -67,7 +64,6 @@ from refjs.core.replica.entries import (
     PublishBatch,
     Publishes,
     RareEntry,
-    ReleaseForConsumer,
 )
 from refjs.core.replica.metadata_entries import AssignStream
 from refjs.core.replica.outcomes import (
@@ -78,14 +74,13 @@ from refjs.core.replica.outcomes import (
     list_rollup_purges,
 )
 from refjs.core.replica.replica import Replica
-from refjs.core.stream import copying, counter
+from refjs.core.stream import copying
 from refjs.core.stream.copied import Copied
 from refjs.core.stream.entries import (
     Configure,
     MessageLost,
     Publish,
     Purge,
-    PurgeRange,
     Skipped,
     Stored,
 )
@@ -101,7 +96,6 @@ from refjs.core.wire import headers
 _PLAIN_MAX: Final = 31 << 20
 """Messages with a body above this size need an exact check against the file storage size limit."""
 _CONSUMER_START_WORK: Final = 4
-type _Propose = "Callable[[Publish | Publishes, list[Subject]], None]"
 
 
 @final
@@ -109,11 +103,11 @@ class StreamHost(ServedStream):
     """One stream hosted on this server."""
 
     __slots__ = (
-        "_acks", "_answers", "_background", "_batch_acks", "_batches", "_buffer", "_checkpoints", "_forgotten", "_held",
-        "_listening_to", "_pending_answers", "_rollups", "_sources", "_subscriptions", "_updates", "_was_open",
-        "account", "advisories", "assignment", "consumers", "engine", "expiry", "fast_batches", "gate",
+        "_acks", "_answers", "_background", "_batch_acks", "_batches", "_buffer", "_checkpoints", "_forgotten",
+        "_listening_to", "_pending_answers", "_rollups", "_sources", "_subscriptions", "_was_open",
+        "account", "advisories", "assignment", "consumers", "engine", "expiry", "fast_batches",
         "leadership", "leading", "log", "mapping", "name", "pause", "pending_changes", "quota", "replica", "restoring",
-        "scheduler",
+        "scheduler", "waiting",
     )  # fmt: skip
 
     def __init__(
@@ -130,14 +124,12 @@ class StreamHost(ServedStream):
         self.leadership = Leadership()
         self.restoring: GroupRestore | None = None
         """The restore that this replica is running as leader, or None if no restore is in progress."""
-        self.gate = ReadGate(engine.gates, account.name)
+        self.waiting = WaitingRequests(engine, self.receive)
         self.pause = StreamPause(self)
-        self._held = HeldPublishes(self, self.receive)
         self.scheduler = Scheduler(
-            engine, self.propose, self.timestamp, self.transformed_subject, self.remove_unreadable_message, self.gate
+            engine, self.propose, self.timestamp, self.transformed_subject, self.remove_unreadable_message, self.waiting
         )
         self._rollups = RollupPurges(self)
-        self._updates = StreamUpdates(self)
         self.expiry = ExpiryTimer(self)
         self._background = BackgroundWork(self)
         self._checkpoints = CheckpointTimer(engine, lambda: self.log)
@@ -158,7 +150,7 @@ class StreamHost(ServedStream):
             engine, config.name, self._propose_fast_message, self._acks.send_raw, self._batch_acks.acknowledge_batch
         )
         self._sources = Sources(engine, account, self)
-        self._pending_answers = PendingAnswers(engine, account, self.advisories, self.info, self.gate)
+        self._pending_answers = PendingAnswers(engine, account, self.advisories, self.info, self)
         self._pending_answers.queue_create_response(assignment.reply)
         self.replica: Replica
         self._forgotten: list[str] = []
@@ -249,21 +241,18 @@ class StreamHost(ServedStream):
             if not self.leading:
                 return
         self.scheduler.start_serving(self.replica.stream)
-        self.expiry.start()
         self._rollups.take_over()
-        store = self.replica.stream.store
-        if self.replica.revision < self.assignment.revision and len(store):
-            self.gate.close(UPDATE, store.last_seq + 1)  # The previous leader may have begun to apply the update.
-        for last in list(self.replica.begun.values()):
-            resume_removal(self, last, lambda name: self.consumers[name].delete(), self._updates.add)
-        self._propose_config_if_stale()
+        finish_begun_removals(self)
+        # The update may have been confirmed without a leader, or an older leader may have begun its removals.
+        self._propose_config_if_stale(pauses=len(self.replica.stream.store) > 0)
+        self.expiry.start()
         self._sources.follow(self.replica.stream.config)
         self.engine.start_job(self.leader_advisory_publisher().publish_leader_elected(lambda: self.leading))
 
-    def _propose_config_if_stale(self) -> None:
+    def _propose_config_if_stale(self, *, pauses: bool = False) -> None:
         """Propose the latest stream configuration from the metadata log if the replica has an older revision."""
         if self.replica.revision < self.assignment.revision:
-            self._updates.add(make_adopt_entry(self.assignment, self.timestamp()))
+            self._propose_entry(make_adopt_entry(self.assignment, self.timestamp()), None, pauses=pauses)
         else:
             self._pending_answers.send_or_discard_queued(leading=self.leading)
 
@@ -282,7 +271,7 @@ class StreamHost(ServedStream):
         if hosts:
             self.engine.consumer_stops.run(stop_consumers(hosts, "Leadership Change"))
         self._buffer.forget()
-        self._held.forget()
+        self.waiting.forget_publishes()
         self.pause.forget_deferred()
         self._answers.clear()
         self.pending_changes.clear_and_run_queued_requests()
@@ -291,7 +280,6 @@ class StreamHost(ServedStream):
         self._sources.stop()
         self.scheduler.stop_serving()
         self.expiry.stop()
-        self.gate.abandon_removals()
 
     def delete(self) -> None:
         """Stop serving a deleted stream and remove its data (STR-DEL-001)."""
@@ -359,7 +347,7 @@ class StreamHost(ServedStream):
 
     def receive(self, message: Message) -> bool:
         """Store a published message, batching consecutive plain messages into one log entry (STR-PUB-001)."""
-        if (self.engine.gates.closed or self._held.messages) and self._held.hold_if_needed(message):
+        if (self.engine.paused or self.waiting.must_wait) and self._hold_if_paused(message):
             return True
         router, reply = self.engine.router, message.reply
         if self.log.is_overloaded:
@@ -382,9 +370,20 @@ class StreamHost(ServedStream):
             self._buffer.add(Publish(subject, 0, message.body, self.timestamp()), reply)
         return True
 
+    def _hold_if_paused(self, message: Message) -> bool:
+        """Return whether a publish must wait. If so, it is passed to ``receive`` again afterwards."""
+        trace = self.engine.router.trace
+        if trace is not None and trace.only:
+            return False
+        if not self.waiting.must_wait:
+            self.pause.await_room(message)
+        if self.waiting.must_wait:
+            self.waiting.add_publish(message)
+        return self.waiting.must_wait
+
     def _propose_messages(self, entry: Publish | Publishes, publishers: list[Subject]) -> None:
         """Propose published messages to the log, unless this replica is not the leader."""
-        if self.pause.is_on:
+        if self.pause.defers:
             messages = [entry] if isinstance(entry, Publish) else entry.messages
             self.pause.defer(partial(self._buffer.propose_rows, messages, publishers))
             return
@@ -397,7 +396,7 @@ class StreamHost(ServedStream):
         if self.engine.router.trace is not None and isinstance(entry, Publish):
             self._answers[index] = self.engine.router.trace.defer_until_stored(self.name, entry.subject)
         if config.allow_rollup_hdrs and config.retention is Retention.INTEREST:
-            self._rollups.anticipate(index, entry, self._answers)
+            self._rollups.anticipate(index, entry)
         self.drain()
 
     def _receive_publish_individually(self, published: Message, *, is_due: bool) -> None:
@@ -457,19 +456,24 @@ class StreamHost(ServedStream):
 
     def propose(self, entry: GroupEntry, answer: Answer | None = None) -> None:
         """Propose a log entry, and call ``answer`` with the result after this replica applies the entry."""
-        if self.pause.is_on:
-            self.pause.defer(partial(self.propose, entry, answer))
+        self._propose_entry(entry, answer, pauses=False)
+
+    def propose_and_pause(self, entry: GroupEntry) -> None:
+        self._propose_entry(entry, None, pauses=True)
+
+    def _propose_entry(self, entry: GroupEntry, answer: Answer | None, *, pauses: bool) -> None:
+        if self.pause.defers:
+            self.pause.defer(partial(self._propose_entry, entry, answer, pauses=pauses))
             return
-        if self.engine.router.witness is not None:
-            self.engine.router.witness.on_entry_proposed(self.assignment.group, entry)
         index = self.log.propose(entry)
         if index == 0:
-            self.gate.abandon_removals()
             return
+        if pauses:
+            self.pause.await_entry(index)
         if answer is not None:
             self._answers[index] = answer
         if isinstance(entry, (Publish, PublishBatch)):
-            self._rollups.anticipate(index, entry, self._answers)
+            self._rollups.anticipate(index, entry)
         self.drain()
 
     def delete_consumer(self, name: str, answer: Answer) -> None:
@@ -576,15 +580,15 @@ class StreamHost(ServedStream):
                 self._rollups.add(list_rollup_purges(outcome), self.log)
         if not isinstance(entry, (Publish, Publishes)):
             self._follow_up_on_every_replica(entry)
+        if self.pause.awaited:
+            self.pause.note_applied(index)
 
     def _follow_up_on_every_replica(self, entry: GroupEntry) -> None:
         if isinstance(entry, Purge):
             self._rollups.on_purge_applied(entry)
         if isinstance(entry, Adopt):
-            if entry.revision >= self.assignment.revision:  # Otherwise, a later update may have begun its steps.
-                self.gate.open(UPDATE)
             self._on_config_applied(entry)
-        elif isinstance(entry, (Purge, PurgeRange, DeleteConsumer, ReleaseForConsumer)):
+        elif isinstance(entry, (Purge, DeleteConsumer)):
             self.engine.free_discarded_messages(self.replica.stream.store.discarded)
         self._checkpoints.expedite_if_change(entry)
 
@@ -683,97 +687,3 @@ class StreamHost(ServedStream):
             if not self._listening_to.allow_batched:
                 self.fast_batches.close()
         self.expiry.schedule_next_expiry()
-
-
-@final
-class PublishBuffer:
-    """The messages that a stream received in the current event loop turn and has not proposed to its log yet."""
-
-    def __init__(self, router: Router, propose: _Propose, row_ends: Callable[[list[Publish]], list[int]]) -> None:
-        """``row_ends`` splits the buffered messages into log entries, and returns the end position of each entry."""
-        self._row_ends = row_ends
-        self._router = router
-        self._propose = propose
-        self._messages: list[Publish] = []
-        self._publishers: list[Subject] = []
-        """The reply subject of each buffered message."""
-
-    def add(self, message: Publish, publisher: Subject) -> None:
-        """Buffer a message so that it is proposed together with the messages that immediately follow it."""
-        if not self._messages:
-            self._router.defer_proposal(self._propose_buffered_messages)
-        self._messages.append(message)
-        self._publishers.append(publisher)
-
-    def forget(self) -> None:
-        """Discard the buffered messages, for example because this server is no longer the leader."""
-        self._messages, self._publishers = [], []
-
-    def _propose_buffered_messages(self) -> None:
-        messages, publishers = self._messages, self._publishers
-        self._messages, self._publishers = [], []
-        self.propose_rows(messages, publishers)
-
-    def propose_rows(self, messages: list[Publish], publishers: list[Subject]) -> None:
-        """Propose ``messages`` in as few entries as the log allows."""
-        if len(messages) == 1:
-            self._propose(messages[0], publishers)
-        elif messages:
-            begin = 0
-            for end in self._row_ends(messages):
-                row = messages[begin:end]
-                self._propose(row[0] if len(row) == 1 else Publishes(row), publishers[begin:end])
-                begin = end
-
-
-@final
-class PubAcks:
-    """Sends the publish acks for one stream."""
-
-    def __init__(self, engine: Engine, account: Account, name: str) -> None:
-        self._router = engine.router
-        self._account = account
-        self._name = name
-        self.prefix = answers.pub_ack_prefix(name, engine.options.domain)
-        self._awaited: dict[int, list[Subject]] = {}
-
-    def expect(self, index: int, replies: list[Subject]) -> None:
-        """Record the reply subject (possibly empty) of each message in the log entry at ``index``."""
-        self._awaited[index] = replies
-
-    def forget(self) -> None:
-        """Discard all pending publish acks, because another server is now the leader."""
-        self._awaited.clear()
-
-    def pop_reply_subjects(self, index: int) -> list[Subject] | None:
-        """Remove and return the reply subjects for the log entry at ``index``, or return None if there are none."""
-        publishers = self._awaited.get(index)
-        if publishers is not None:
-            del self._awaited[index]
-        return publishers
-
-    def send_acks_after_stepdown(self, index: int, outcome: GroupOutcome, *, is_counter: bool) -> None:
-        """Send any pending publish acks for the log entry at ``index`` after this replica has lost leadership."""
-        if not self._awaited:
-            return
-        outcomes = outcome.outcomes if isinstance(outcome, PublishOutcomes) else [outcome]
-        for reply, each in zip(self.pop_reply_subjects(index) or (), outcomes, strict=False):
-            if reply:
-                self.send(reply, each, is_counter=is_counter)
-
-    def send(self, reply: Subject, outcome: GroupOutcome, *, is_counter: bool) -> None:
-        """Send an ack or an error to one publisher."""
-        if isinstance(outcome, Stored):
-            message = outcome.message
-            total = b',"val":"%b"' % (counter.value_from_message(message) or b"") if is_counter else b""
-            self.send_raw(reply, b"%b%d%b}" % (self.prefix, message.seq, total))
-        elif body := encode_unstored_ack(self._name, self.prefix, outcome):
-            self.send_raw(reply, body)
-
-    def send_error(self, reply: Subject, error: ApiError) -> None:
-        """Send a publisher the error that explains why its message was not stored."""
-        self.send_raw(reply, answers.encode_pub_ack_error(self._name, error))
-
-    def send_raw(self, reply: Subject, body: bytes) -> None:
-        """Send ``body`` to a publisher."""
-        self._router.queue_server_message(self._account, Message(reply, b"", 0, body), self._name)

@@ -7,11 +7,14 @@ applies the whole entry again from its log (docs/decisions/0030).
 ===================  =================================================================
 while a job runs     what waits
 ===================  =================================================================
-readers, publishes   at the stream's ``ReadGate``
+readers, publishes   in the stream's ``WaitingRequests``
 other proposals      in ``StreamPause.defer``
 committed entries    in ``StreamPause.unapplied``, or in the Raft log
 checkpoints          in the log, which does no maintenance while it is paused
 ===================  =================================================================
+
+Requests and proposals also wait while an entry that they must not miss is being replicated (``await_entry``), and while
+a publish needs the room that another stream's entry may make (``await_room``).
 """
 
 from __future__ import annotations
@@ -21,18 +24,22 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import final
+from typing import Final, final
 
 from refjs.core.engine.engine import Engine
-from refjs.core.engine.read_gate import PAUSE
-from refjs.core.engine.timers import FAR, Timer
+from refjs.core.engine.timers import Timer
+from refjs.core.jetstream.account_quota import AccountQuota
 from refjs.core.jetstream.consumers.consumer_host import StreamGroup
 from refjs.core.replica.entries import GroupEntry
 from refjs.core.storage.body_store import LostBodyError, UnreadableMessage
 from refjs.core.storage.log import Log, LogPause
 from refjs.core.stream import paging
+from refjs.core.stream.store import stored_size
+from refjs.core.types.message import Message
 from refjs.core.types.steps import Steps, finish
 from refjs.core.types.units import Nanos
+
+_COMMIT: Final = b"Nats-Batch-Commit"
 
 
 class PausedStream(StreamGroup):
@@ -42,6 +49,11 @@ class PausedStream(StreamGroup):
     leading: bool
     log: Log[GroupEntry]
     pause: StreamPause
+    quota: AccountQuota
+
+    @abstractmethod
+    def propose_and_pause(self, entry: GroupEntry) -> None:
+        """Propose an entry, and make all requests and proposals wait until it has been applied."""
 
     @abstractmethod
     def process_log_changes(self) -> None:
@@ -56,6 +68,13 @@ class StreamPause(LogPause):
         self._host = host
         self.part_size = max(host.engine.turn.limits.size // 2, 1)
         self.is_on = False
+        """Whether a job is running."""
+        self.defers = False
+        """Whether proposals must wait, which they do for a job, for an awaited entry and for room."""
+        self.awaited = 0
+        """The index of the entry for which the stream waits, or 0."""
+        self._awaits_room = False
+        self._resumption = Timer(self._resume_unless_waiting)
         self.unapplied: list[tuple[int, GroupEntry]] = []
         """The entries that were taken from the log together with the one that has paused the stream."""
         self._steps: Steps[None] | None = None
@@ -99,6 +118,51 @@ class StreamPause(LogPause):
     def forget_deferred(self) -> None:
         """Drop the waiting proposals, because this server no longer leads the stream."""
         self._deferred.clear()
+        self.awaited, self._awaits_room = 0, False
+        self._set_defers(defers=self.is_on)
+
+    def await_entry(self, index: int) -> None:
+        """Pause until the entry at ``index`` has been applied. A standalone server applies it before anything else."""
+        if index and not self._host.engine.cluster_view.is_standalone:
+            self.awaited = index
+            self._set_defers(defers=True)
+
+    def note_applied(self, index: int) -> None:
+        """End the wait for an entry if ``index`` has reached it."""
+        if index >= self.awaited:
+            self.awaited = 0
+            self._host.engine.timers.set(self._resumption, self._host.engine.now)
+
+    def await_room(self, message: Message) -> None:
+        """Pause if ``message`` may not fit while another stream of the account is in the middle of an entry."""
+        host, config = self._host, self._host.replica.stream.config
+        if not host.quota.bounds_bytes or not self._is_account_changing():
+            return
+        size = stored_size(config.storage, message.subject, message.header_size, message.body)
+        is_full = host.quota.would_exceed_limit(config, size) or host.quota.is_server_exhausted(config.storage, 0)
+        if is_full or _COMMIT in message.headers():  # A commit also counts the earlier messages of its batch.
+            self._awaits_room = True
+            self._set_defers(defers=True)
+            host.engine.timers.set_for_next_turn(self._resumption)
+
+    def _is_account_changing(self) -> bool:
+        pauses = [each for each in self._host.engine.paused if isinstance(each, StreamPause)]
+        return any(each.is_on and each.applies and each._host.quota is self._host.quota for each in pauses)  # noqa: SLF001
+
+    def _resume_unless_waiting(self, _now: Nanos) -> None:
+        self._awaits_room = self._awaits_room and self._is_account_changing()
+        if self._awaits_room:
+            self._host.engine.timers.set_for_next_turn(self._resumption)
+        self.run_deferred()
+
+    def _set_defers(self, *, defers: bool) -> None:
+        if defers != self.defers:
+            self.defers = defers
+            if defers:
+                self._host.engine.paused.append(self)
+            else:
+                self._host.engine.paused.remove(self)
+            self._host.waiting.set_paused(is_paused=defers)
 
     def _begin(self, steps: Steps[None], *, applies: bool) -> None:
         host = self._host
@@ -109,7 +173,7 @@ class StreamPause(LogPause):
         else:
             self.is_on, self._steps, self.applies = True, steps, applies
             host.log.set_paused(is_paused=True)
-            host.gate.close(PAUSE, FAR)
+            self._set_defers(defers=True)
             host.engine.timers.set_for_next_turn(self._timer)
 
     def _on_next_turn(self, _now: Nanos) -> None:
@@ -125,7 +189,7 @@ class StreamPause(LogPause):
         engine.timers.set_for_next_turn(self._timer)
         if self.applies:
             paging.make_room(self._host.replica.stream.store)  # An expiry can store a marker for every subject.
-        if steps is not None and self._host.gate.is_overfull:
+        if steps is not None and self._host.waiting.is_overfull():
             finish(steps)
         elif steps is not None and not engine.turn.advance(steps):
             return False
@@ -148,11 +212,9 @@ class StreamPause(LogPause):
 
     def run_deferred(self) -> None:
         """Make the proposals that have waited, and then let the readers continue."""
-        host = self._host
-        while self._deferred and not self.is_on:
+        self._set_defers(defers=self.is_on or self.awaited > 0 or self._awaits_room)
+        while self._deferred and not self.defers:
             self._deferred.popleft()()
-        if not self.is_on:
-            host.gate.open(PAUSE)
 
     def cancel(self) -> None:
         """End the pause, because the replica is being discarded. A request that is being answered still is."""
@@ -165,4 +227,3 @@ class StreamPause(LogPause):
         self.forget_deferred()
         self._host.log.set_paused(is_paused=False)
         self._host.engine.timers.set(self._timer, None)
-        self._host.gate.open(PAUSE)

@@ -1,9 +1,10 @@
-"""No client reads a message that an unfinished purge, expiry or limit is about to remove."""
+"""The results of a stream's requests have a serial order, however many turns a purge, an expiry or a limit takes."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from random import Random
 from typing import Any, Final
 
@@ -14,27 +15,27 @@ from refjs.core.broker.broker import Broker
 from refjs.core.cluster.node import Node
 from refjs.core.cluster.routes.events import PeerLost
 from refjs.core.engine.events import SecurityChanged
-from refjs.core.engine.observer import Change
 from refjs.core.engine.options import BrokerOptions
-from refjs.core.engine.read_gate import ReadGate
 from refjs.core.jetstream.api import leader_info
 from refjs.core.jetstream.streams.stream_host import StreamHost
-from refjs.core.replica.entries import ReleaseForConsumer
-from refjs.core.stream.entries import Expire, PurgeRange, TrimPerSubject, TrimRange
+from refjs.core.jetstream.streams.stream_pause import StreamPause
+from refjs.core.jetstream.waiting_requests import WaitingRequests
+from refjs.core.replica.entries import Adopt, BeginRemoval, DeleteConsumer, GroupEntry, LongRemoval, ReleaseForConsumer
+from refjs.core.stream.entries import Purge as PurgeEntry
+from refjs.core.stream.entries import PurgeRange, TrimRange
+from refjs.core.types.plain import encode_config
 from refjs.core.types.units import MILLISECOND, SECOND, ServerId
 from refjs.core.wire import client as wire
 from refjs.core.wire import headers
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from sim import SCENARIOS, Plan, run
+from sim import SCENARIOS, run
 from sim.checkers.online.replica_audit import Auditor
 from sim.checkers.reference.judge import ReferenceJudge
 from sim.deployments.small_sizes import SHORT_TURNS, SMALL_SIZES
 from sim.histories.history import History
 from sim.histories.records import Unequal
-from sim.plans.actions import AddConsumer, AddStream, Publish, Pull, Purge
 from sim.plans.plan import parse_plan
 from sim.world.disk import SimDisk
-from sim.world.setup import ALL_SIZES, Setup
 from sim.world.world import World
 from tests.support.cluster_net import Client, ClusterNet
 from tests.support.virtual_api import ask, enter, received
@@ -76,6 +77,9 @@ class _Scene:
         assert "config" in client.api("STREAM.CREATE.S", self.config)
         self.leader = self.net.elect("/S-")
         self.client: Client = self.net.connect(self.net.followers("/S-")[0], "a")
+        self._at_follower = self.client
+        self.net.crown(self.leader)
+        self._at_leader = self.net.connect(self.leader, "a")
         self.set_consumer("A", "s.a")
         self.set_consumer("B", "s.b")
         for number in range(_COUNT):
@@ -111,11 +115,20 @@ class _Scene:
             self.net.run(MILLISECOND // 2)
         return inboxes
 
+    def run_into_pause(self) -> None:
+        """Stop in the middle of an entry. A pause takes no time, so the client moves to the leader to meet it."""
+        paused = self.net.nodes[self.leader].broker.engine.paused
+        assert self.net.run_until(
+            lambda: any(isinstance(each, StreamPause) and each.is_on for each in paused), 5 * SECOND
+        )
+        self.client = self._at_leader
+
     def count_messages(self) -> int:
         self.net.run(SECOND)
         return int(self.client.api("STREAM.INFO.S")["state"]["messages"])
 
     def replace_leader(self) -> None:
+        self.client = self._at_follower
         self.net.kill(self.leader)
         self.net.run(400 * MILLISECOND)
         for name in self.net.nodes:
@@ -126,26 +139,28 @@ class _Scene:
 def _purge(seed: int) -> tuple[_Scene, int]:
     scene = _Scene(seed)
     scene.ask("STREAM.PURGE.S", {"keep": 1})
+    scene.run_into_pause()
     return scene, 1
 
 
 def _lower_limit(seed: int) -> tuple[_Scene, int]:
     scene = _Scene(seed)
     scene.ask("STREAM.UPDATE.S", {**scene.config, Random(seed).choice(["max_msgs", "max_msgs_per_subject"]): 1})
+    scene.run_into_pause()
     return scene, 1
 
 
 def _delete_consumer(seed: int) -> tuple[_Scene, int]:
     scene = _Scene(seed, **_INTEREST)
     scene.ask("CONSUMER.DELETE.S.A")
+    scene.run_into_pause()
     return scene, 0
 
 
 def _expire(seed: int) -> tuple[_Scene, int]:
     scene = _Scene(seed, max_age=2 * SECOND)
-    store = scene.net.stored(scene.leader, "S", "A")
-    assert store is not None
-    scene.net.run_until(lambda: len(store) < _COUNT - 1, 5 * SECOND)
+    scene.net.run(SECOND)
+    scene.run_into_pause()
     return scene, 0
 
 
@@ -166,30 +181,16 @@ _COUNTS: Final[dict[str, Callable[[_Scene], bytes]]] = {
 
 
 class _Judges:
-    """The reference's judges of all servers in a test. ``steps`` counts the log entries that are steps of removals."""
+    """The reference's judges of all servers in a test."""
 
     def __init__(self) -> None:
         self._history = History()
         self.of_broker: dict[Broker, ReferenceJudge] = {}
-        self._steps: set[int] = set()
 
     def watch(self, broker: Broker) -> None:
         world = World(0)
         self.of_broker[broker] = ReferenceJudge(Auditor(self._history), SimDisk(world, world.stream("disk")))
         self.of_broker[broker].watch(broker)
-        judge_entry = broker.engine.on_entry_applied
-
-        def count_step(change: Change) -> None:
-            assert judge_entry is not None
-            judge_entry(change)
-            if isinstance(change.entry, PurgeRange | TrimRange | TrimPerSubject | ReleaseForConsumer | Expire):
-                self._steps.add(change.position)
-
-        broker.engine.on_entry_applied = count_step
-
-    @property
-    def steps(self) -> int:
-        return len(self._steps)
 
     def take_findings(self) -> set[str]:
         found = {each.field for each in self._history.of(Unequal)}
@@ -232,15 +233,13 @@ def judge(monkeypatch: pytest.MonkeyPatch) -> Iterator[_Judges]:
 
 @pytest.mark.req("STR-LIM-015")
 @pytest.mark.parametrize("begin", _REMOVALS)
-def test_reads_during_a_removal_wait_for_its_last_step(
-    begin: Callable[[int], tuple[_Scene, int]], judge: _Judges
-) -> None:
+@pytest.mark.usefixtures("judge")
+def test_reads_during_a_removal_wait_for_its_end(begin: Callable[[int], tuple[_Scene, int]]) -> None:
     """The judge sees no such message, the removal finishes, and every read gets a response."""
     scene, left = begin(1)
     inboxes = scene.read_for_a_while(Random(1), 40)
 
     assert scene.count_messages() == left
-    assert judge.steps > 3
     unanswered = [inbox for inbox in inboxes if scene.client.answer(inbox) is None]
     assert len(unanswered) <= len(scene.client.messages), "a delivery has its stream's subject, and not the inbox"
 
@@ -249,8 +248,8 @@ def test_reads_during_a_removal_wait_for_its_last_step(
 def test_judge_notices_a_server_whose_readers_do_not_wait(
     begin: Callable[[int], tuple[_Scene, int]], judge: _Judges, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Each kind of removal fails the judge if the gate stays open."""
-    monkeypatch.setattr(ReadGate, "close", lambda *_: None)
+    """Each kind of removal fails the judge if requests do not wait."""
+    monkeypatch.setattr(WaitingRequests, "set_paused", lambda *_, **__: None)
     scene, _ = begin(1)
     scene.read_for_a_while(Random(1), 40)
     scene.count_messages()
@@ -260,9 +259,8 @@ def test_judge_notices_a_server_whose_readers_do_not_wait(
 
 @pytest.mark.req("STR-LIM-015")
 @pytest.mark.parametrize("begin", _REMOVALS)
-def test_counts_during_a_removal_wait_for_its_last_step(
-    begin: Callable[[int], tuple[_Scene, int]], judge: _Judges
-) -> None:
+@pytest.mark.usefixtures("judge")
+def test_counts_during_a_removal_wait_for_its_end(begin: Callable[[int], tuple[_Scene, int]]) -> None:
     """The judge sees no such count, and every request gets a response that lacks no stream."""
     scene, left = begin(1)
     inboxes = []
@@ -271,21 +269,19 @@ def test_counts_during_a_removal_wait_for_its_last_step(
         scene.net.run(2 * MILLISECOND)
 
     assert scene.count_messages() == left
-    assert judge.steps > 3
     for name, inbox in inboxes:
         answer = scene.client.answer(inbox)
         assert answer is not None, name
         assert b'"missing"' not in answer.payload
 
 
-@pytest.mark.parametrize("count", _COUNTS)
+@pytest.mark.parametrize("count", ["list", "account info"])
 def test_judge_notices_a_server_whose_counts_do_not_wait(
     count: str, judge: _Judges, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Each kind of request fails the judge if the gate stays open."""
-    monkeypatch.setattr(ReadGate, "close", lambda *_: None)
+    """Each kind of request fails the judge if requests do not wait."""
+    monkeypatch.setattr(WaitingRequests, "set_paused", lambda *_, **__: None)
     scene, _ = _purge(1)
-    scene.net.run(3 * MILLISECOND)
     _COUNTS[count](scene)
     scene.net.run(SECOND)
 
@@ -295,11 +291,8 @@ def test_judge_notices_a_server_whose_counts_do_not_wait(
 @pytest.mark.req("STR-LIM-015")
 @pytest.mark.usefixtures("judge")
 def test_new_leader_finishes_a_lowered_limit_before_it_serves_reads() -> None:
-    """The old leader fails after the first steps, and no read sees the half-trimmed stream."""
+    """The old leader fails in the middle of the entry, and no read sees the half-trimmed stream."""
     scene, _ = _lower_limit(2)
-    store = scene.net.stored(scene.client.server, "S", "A")
-    assert store is not None
-    scene.net.run_until(lambda: len(store) < _COUNT, SECOND)
     scene.replace_leader()
     scene.read_for_a_while(Random(2), 40)
 
@@ -313,9 +306,7 @@ def test_lowered_limit_is_finished_although_a_later_update_lifts_it(*, fails: bo
     """The second update neither lets readers in nor hides the first one from the next leader."""
     scene, _ = _lower_limit(2)
     scene.ask("STREAM.UPDATE.S", scene.config)
-    store = scene.net.stored(scene.client.server, "S", "A")
-    assert store is not None
-    scene.net.run_until(lambda: len(store) < _COUNT - 8, SECOND)
+    scene.net.run(5 * MILLISECOND)
     if fails:
         scene.replace_leader()
     scene.read_for_a_while(Random(2), 40)
@@ -347,34 +338,27 @@ def test_publish_does_not_meet_an_expired_message(config: dict[str, Any], block:
 
 
 @pytest.mark.req("STR-LIM-015")
-@pytest.mark.parametrize(("blocks", "waits"), [([b""] * 3, False), ([_IF_ABSENT, b"", b""], True)])
-@pytest.mark.usefixtures("judge")
-def test_plain_publishes_wait_only_behind_one_that_must_wait(blocks: list[bytes], *, waits: bool) -> None:
-    """The messages keep their order in both cases."""
-    scene, _ = _purge(1)
-    store = scene.net.stored(scene.leader, "S", "A")
-    assert store is not None
-    scene.net.run_until(lambda: len(store) < _COUNT, SECOND)
-    inboxes = [scene.client.ask("s.b", b"", block) for block in blocks]
-    assert scene.net.run_until(lambda: all(map(scene.client.answer, inboxes)), SECOND)
+@pytest.mark.parametrize("kind", ["purge", "update", "consumer"])
+def test_new_leader_finishes_a_removal_that_0_6_0_has_begun(kind: str, judge: _Judges) -> None:
+    """The old leader logs the first step and fails. No read sees the stream before the rest is removed."""
+    scene = _Scene(1, **(_INTEREST if kind == "consumer" else {}))
+    jetstream = scene.net.nodes[scene.leader].broker.jetstream
+    assert jetstream is not None
+    host, now = jetstream.streams["A"].hosts["S"], scene.net.now
+    lowered = encode_config(replace(host.replica.stream.config, max_msgs=1))
+    removals: dict[str, tuple[LongRemoval, GroupEntry]] = {
+        "purge": (PurgeEntry(b"", 0, 1, now), PurgeRange(b"", 1, 5, now)),
+        "update": (Adopt(lowered, host.replica.revision + 1, now), TrimRange(1, 5, now)),
+        "consumer": (DeleteConsumer("A"), ReleaseForConsumer("A", 1, 5)),
+    }
+    host.propose(BeginRemoval(removals[kind][0]))
+    host.propose(removals[kind][1])
+    scene.net.run(100 * MILLISECOND)
+    assert (len(host.replica.stream.store), judge.take_findings()) == (_COUNT - 4, {"entry"})
+    scene.replace_leader()
+    scene.read_for_a_while(Random(1), 40)
 
-    answers = [json.loads(each.payload) for each in map(scene.client.answer, inboxes) if each is not None]
-    assert [each["seq"] - _COUNT for each in answers] == [1, 2, 3]
-    assert (len(store) == 4) is waits
-
-
-@pytest.mark.req("STR-LIM-015")
-@pytest.mark.parametrize("begin", _REMOVALS)
-def test_many_waiting_publishes_end_the_steps(begin: Callable[[int], tuple[_Scene, int]], judge: _Judges) -> None:
-    """The last entry removes the rest, so that the server holds few messages in memory and drops none."""
-    scene, _ = begin(1)
-    scene.net.run(3 * MILLISECOND)
-    inboxes = [scene.client.ask(f"s.new{number}", b"", _IF_ABSENT) for number in range(8)]
-    assert scene.net.run_until(lambda: all(map(scene.client.answer, inboxes)), SECOND)
-
-    answers = [json.loads(each.payload) for each in map(scene.client.answer, inboxes) if each is not None]
-    assert [each["seq"] - _COUNT for each in answers] == [*range(1, 9)]
-    assert 0 < judge.steps < 6
+    assert scene.count_messages() == (kind != "consumer")
 
 
 @pytest.mark.req("STR-ROL-005", "STR-LIM-015")
@@ -432,7 +416,7 @@ def test_new_leader_completes_an_acknowledged_rollup() -> None:
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.usefixtures("judge")
 def test_random_requests_during_overlapping_removals_are_all_answered(seed: int) -> None:
-    """The judge sees no read of a removed message, the publishes keep their order, and no gate stays closed."""
+    """The judge sees no read of a removed message, the publishes keep their order, and no stream stays paused."""
     rng = Random(seed)
     choices: list[dict[str, Any]] = [
         {"max_age": 350 * MILLISECOND},
@@ -463,21 +447,11 @@ def test_random_requests_during_overlapping_removals_are_all_answered(seed: int)
     acks = [json.loads(each.payload) for each in map(scene.client.answer, publishes) if each is not None]
     stored = [each["seq"] for each in acks if "error" not in each]
     assert stored == sorted(stored)
-    assert [node.broker.engine.gates.closed for node in scene.net.nodes.values()] == [[]] * 3
+    assert [node.broker.engine.paused for node in scene.net.nodes.values()] == [[]] * 3
 
 
-def test_small_sizes_run_the_judge(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A simulated consumer that reads during a purge passes, and fails if the gate stays open."""
-    clients = AddStream(0), Publish(0, "p1", 60, 5), AddConsumer(12_000), Pull(14_000, "c1", 1), Purge(14_000, keep=1)
-    plan = Plan(1, 40_000, (), clients, Setup(servers=3, small_sizes=ALL_SIZES))
-    assert run(SCENARIOS["fuzz"], 1, plan).result.kind == "ok", run(SCENARIOS["fuzz"], 1, plan).result
-
-    monkeypatch.setattr(ReadGate, "close", lambda *_: None)
-    assert "read during a removal" in str(run(SCENARIOS["fuzz"], 1, plan).result)
-
-
-def test_last_step_of_an_expiry_check_is_not_taken_for_a_new_check() -> None:
-    """Message 14 expires between the start of a check and its last entry, so a consumer may still receive it."""
+def test_message_that_expires_during_an_expiry_check_may_be_delivered() -> None:
+    """Message 14 expires between the proposal of a check and its commit, so a consumer may still receive it."""
     plan = parse_plan(_EXPIRY_DURING_A_CHECK)
     assert run(SCENARIOS["corruption"], plan.seed, plan).result.kind == "ok"
 
@@ -499,7 +473,7 @@ def _fill_standalone(max_age: int = 0, max_storage: int = -1) -> tuple[VirtualSe
 @pytest.mark.usefixtures("judge")
 @pytest.mark.parametrize("was_disabled", [False, True])
 def test_publish_to_a_full_account_waits_for_the_purge_of_another_stream(*, was_disabled: bool) -> None:
-    """The message fits only after the last step. A standalone server's list waits too."""
+    """The message fits only after the purge. A standalone server's list waits too."""
     server, client = _fill_standalone(max_storage=-1 if was_disabled else 3000)
     for limits in (None, JetStreamLimits(max_storage=3000)) if was_disabled else ():
         owner = AccountConfig("A", users=(UserConfig("a", "a"),), jetstream=limits)
@@ -515,18 +489,16 @@ def test_publish_to_a_full_account_waits_for_the_purge_of_another_stream(*, was_
 
 @pytest.mark.req("STR-LIM-015")
 @pytest.mark.usefixtures("judge")
-@pytest.mark.parametrize("begin", [_purge, _lower_limit, _delete_consumer, _expire])
-def test_monitoring_answers_while_a_removal_has_no_quorum(begin: Callable[[int], tuple[_Scene, int]]) -> None:
-    """The leader loses both followers after the first step, and responds to each system request at once."""
-    scene, _ = begin(1)
-    net, leader = scene.net, scene.leader
-    system, gates = net.connect(leader, "s"), net.nodes[leader].broker.engine.gates
-    assert net.run_until(lambda: bool(gates.closed), SECOND)
-    net.strand("/S-", with_leader=True)
+def test_monitoring_answers_while_a_removal_has_no_quorum() -> None:
+    """A new leader loses its followers before it has removed the expired messages, and still answers the system."""
+    scene, _ = _expire_without_leader(1)
+    net, leader = scene.net, scene.net.leader("/S-")
+    net.isolate(leader)
+    system = net.connect(leader, "s")
 
     for request in [*(f"SERVER.PING.{each}" for each in _PAGES), "ACCOUNT.A.JSZ", "ACCOUNT.A.INFO"]:
         assert system.request(f"$SYS.REQ.{request}", timeout=MILLISECOND) is not None, request
-    assert gates.closed
+    assert net.nodes[leader].broker.engine.paused
 
 
 @pytest.mark.req("STR-LIM-015")

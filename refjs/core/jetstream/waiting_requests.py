@@ -1,0 +1,97 @@
+"""The requests that wait for a paused stream, in the order in which they arrived (STR-LIM-015)."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from typing import Final, final
+
+from refjs.core.engine.engine import Engine
+from refjs.core.engine.timers import Timer
+from refjs.core.storage.body_store import UnreadableMessage
+from refjs.core.types.message import Message
+from refjs.core.types.units import Nanos
+
+_HELD_BYTES_MAX: Final = 32 << 20
+"""If more bytes of publishes wait, the job that has paused the stream finishes at once. None is dropped."""
+_OVERHEAD: Final = 1024
+"""The bytes that a waiting publish counts in addition to its body."""
+
+
+@final
+class WaitingRequests:
+    """The publishes and the reads of one stream. A monitoring page never waits, because a pause may need a quorum."""
+
+    def __init__(self, engine: Engine, receive: Callable[[Message], bool]) -> None:
+        """``receive`` gets each publish again after it has waited."""
+        self._engine = engine
+        self._receive = receive
+        self._queue: deque[Message | Callable[[], None]] = deque()
+        self._bytes = 0
+        self._is_paused = False
+        self.must_wait = False
+        """Whether a new request must wait, because the stream is paused or earlier requests still wait."""
+        self._timer = Timer(self._retry_requests)
+        self._persists: Callable[[], bool] = self._is_congested
+
+    def set_paused(self, *, is_paused: bool) -> None:
+        """Stop or resume the requests. They resume later in this turn, because the caller is applying entries."""
+        self._is_paused, self.must_wait = is_paused, is_paused or len(self._queue) > 0
+        if self._queue and not is_paused:
+            self._engine.timers.set(self._timer, self._engine.now)
+
+    def add(self, retry: Callable[[], None]) -> None:
+        """Call ``retry`` after the pause, even if this server no longer leads the stream then."""
+        self._queue.append(retry)
+
+    def run_or_add(self, read: Callable[[], None]) -> None:
+        """Call ``read`` as soon as the stream is not paused, which is usually at once."""
+        if self.must_wait:
+            self.add(partial(self.run_or_add, read))
+        else:
+            read()
+
+    def add_publish(self, message: Message) -> None:
+        """Pass ``message`` to ``receive`` after the pause. A publish that has already waited keeps its place."""
+        self._queue.append(message)
+        self._bytes += len(message.body) + _OVERHEAD
+        if self._is_congested():
+            self._engine.router.congestion.persists = self._persists
+
+    def _is_congested(self) -> bool:
+        """Return whether the embedder should stop reading from the publishers until the stream's pause has ended."""
+        return self._is_paused and self._bytes > _HELD_BYTES_MAX // 8
+
+    def is_overfull(self) -> bool:
+        """Return whether the waiting publishes take so much memory that the pause must end at once."""
+        return self._bytes > _HELD_BYTES_MAX
+
+    def forget_publishes(self) -> None:
+        """Discard the publishes, because this server no longer leads the stream."""
+        self._queue, self._bytes = deque([each for each in self._queue if not isinstance(each, Message)]), 0
+
+    def _retry_requests(self, _now: Nanos) -> None:
+        try:
+            while self._queue and not self._is_paused:
+                self._retry_first()
+            self._engine.router.propose_deferred()
+        finally:  # If one request has met a disk error, the others continue.
+            self.set_paused(is_paused=self._is_paused)
+
+    def _retry_first(self) -> None:
+        router = self._engine.router
+        if router.deferred is not None and not isinstance(self._queue[0], Message):
+            router.propose_deferred()  # The publishes before this request come first, and may pause the stream.
+            return
+        request, count, self.must_wait = self._queue.popleft(), len(self._queue), False
+        try:
+            if isinstance(request, Message):
+                self._bytes -= len(request.body) + _OVERHEAD
+                self._receive(request)
+            else:
+                request()
+        except UnreadableMessage as error:
+            self._engine.hooks.lose_disk(error)
+        if len(self._queue) > count:  # The request waits again, ahead of the later ones.
+            self._queue.rotate(len(self._queue) - count)

@@ -1,0 +1,57 @@
+"""Demands that a leader's results have a serial order (STR-LIM-015).
+
+The reference applies the log in order, so each request must be one entry, and no client may see a half-applied entry.
+This module knows nothing of how the server makes requests wait.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import final
+
+from refjs.core.engine.observer import Change
+from refjs.core.jetstream.streams.stream_host import StreamHost
+from refjs.core.replica.entries import Adopt, ReleaseForConsumer
+from refjs.core.replica.outcomes import BatchStored, list_rollup_purges
+from refjs.core.stream.entries import PurgeRange, Skipped, TrimPerSubject, TrimRange
+from sim.checkers.reference.model import Compared, ModelStream
+
+
+@final
+class SerialOrder:
+    """What the clients of one stream may see since a server became its leader."""
+
+    def __init__(self, host: StreamHost, *, has_missed_entries: bool = False) -> None:
+        """Begin a term. With ``has_missed_entries``, the messages that expired before it are not judged."""
+        self._began, self._last_seq = host.engine.now, 0 if has_missed_entries else host.replica.stream.store.last_seq
+        self._rolled_up: set[int] = set()
+        """The messages that a rollup without interest has replaced, and that a second entry is about to remove."""
+
+    def judge_entry(self, stream: ModelStream, change: Change) -> Iterator[Compared]:
+        """Yield a difference for a part of a removal, because other entries could come before the next part."""
+        entry, outcome = change.entry, change.outcome
+        if isinstance(entry, PurgeRange | TrimRange | TrimPerSubject | ReleaseForConsumer):
+            yield "entry", f"the step {type(entry).__name__}", "the whole removal"
+        if isinstance(entry, Adopt):  # ``max_age`` may have changed.
+            self._last_seq = 0
+        if isinstance(outcome, Skipped | BatchStored):
+            for purge in list_rollup_purges(outcome):
+                self._rolled_up |= {
+                    each.seq for each in stream.matching(purge.subject.decode()) if each.seq < purge.seq
+                }
+
+    def judge_read(self, host: StreamHost, stream: ModelStream, seq: int = 0) -> Iterator[Compared]:
+        """Yield a difference if a client gets the message at ``seq``, or a count of all messages, too early."""
+        if host.pause.is_on and host.pause.applies and host.replica.removals is not None:
+            yield "read during a removal", "a half-applied entry", "all or nothing"
+        if host.replica.begun and host.log.leads():
+            yield "read during a removal", "an unfinished one", "all or nothing"
+        message = stream.find(seq) if seq else next(iter(stream.messages), None)
+        if message is not None and message.seq in self._rolled_up:
+            yield "read after a rollup", f"sent or counted message {message.seq}", "no such message"
+        if (
+            message is not None
+            and message.seq <= self._last_seq
+            and 0 < (stream.expires_at(message) or 0) <= self._began
+        ):
+            yield "read after an expiry", f"sent or counted message {message.seq}", "no such message"
