@@ -19,6 +19,8 @@ if TYPE_CHECKING:
     from refjs.control.sandbox import Sandbox
 
 _LISTED_MAX: Final = 100
+_TIMED_OUT: Final = 409
+"""Not 408, which a browser answers by sending the request again, although the clock has already moved."""
 _MEANINGS: Final = {
     "redelivery": "an ack wait or a nak delay ends",
     "inactivity": "the inactive threshold ends",
@@ -59,7 +61,7 @@ class _Advance:
         if not timers and (not to_end or sandbox.now >= end):
             return False
         if time.monotonic() >= self._give_up:
-            raise ControlError(self._describe_timeout(), 408)
+            raise ControlError(self._describe_timeout(), _TIMED_OUT)
         of_cluster = sandbox.next_cluster_timer_time()
         moment = min([each.at for each in timers] + [end] + ([] if of_cluster is None else [of_cluster]))
         due = [(each, self._get_state_affected_by_timer(each)) for each in timers if each.at == moment]
@@ -90,7 +92,7 @@ class _Advance:
             )
             limit = format_duration(self._timeout)
             raise ControlError(
-                f"the clock is still held by {names} after {limit}; release it or raise the timeout", 408
+                f"the clock is still held by {names} after {limit}; release it or raise the timeout", _TIMED_OUT
             )
 
     def _get_state_affected_by_timer(self, timer: DataTimer) -> object:

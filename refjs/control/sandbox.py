@@ -111,7 +111,7 @@ class Sandbox:
         self.rules = Rules()
         self.outages: dict[int, Outage] = {}
         self.reactions = Reactions(self)
-        self.recorder = Recorder(lambda: self.now)
+        self.recorder = Recorder(lambda: self.now, self._list_urls)
         self.lock = asyncio.Lock()
         """Held by an operation that moves or replaces the clock."""
         self.is_closed = False
@@ -136,6 +136,9 @@ class Sandbox:
             raise ControlError(
                 f"the test server {self.id} stopped after an internal error: {self.internal_error!r}", 500
             )
+
+    def _list_urls(self) -> list[str]:
+        return [member.url for member in self.members]
 
     def imitate(self, release: str, without: Collection[Guarantee] = ()) -> None:
         """Give up the guarantees that a parsed release lacks, and those in ``without``, before the cores start."""
@@ -404,7 +407,7 @@ class Sandbox:
         self.used_guarantees.clear()
         self.usage = StreamUsage()
         self.reactions.clear()
-        self.recorder = Recorder(lambda: self.now)
+        self.recorder = Recorder(lambda: self.now, self._list_urls)
         self.clock = clock
         self.now, self._offset = clock.read()
         for member, disk, core in zip(self.members, disks, cores, strict=True):

@@ -59,6 +59,7 @@ def _group_by_cause(tracer: _Tracer, found: list[Decision]) -> list[Decision]:
         if relief is not None and relief.command and not (lead.severity or lead.command):
             # The cause is normal so far, so the limit that it fills may simply be too low.
             caution = "This only makes room. The stream fills up again unless the consumer catches up."
+            relief = finished.get(_identify(relief)) or dedupe_and_add_fix_commands(tracer.facts, [relief])[0]
             lead = replace(lead, command=relief.command, caution=caution)
         # A command for an effect would hide the problem only until it returns. The cause has its own.
         effects = [replace(each, command="", caution="", at=each.at or lead.at) for each in by_key.values()]

@@ -300,12 +300,14 @@ class Facts(ABC):
     def server_conditions(self) -> list[Decision]:
         """Return the conditions of the servers or of the account that affect every stream."""
 
+    @abstractmethod
+    def format_command_start(self, account: str) -> str:
+        """Return the start of a ``nats`` command that reaches an account of this server, or an empty string."""
+
     def has_lost_jetstream(self) -> bool:
         """Return whether JetStream runs on no server."""
         return False
 
-    command_start = "nats"
-    """The start of a ``nats`` command that reaches the examined server, or an empty string if there is none."""
     domain = ""
     """The JetStream domain that is examined."""
 

@@ -162,7 +162,11 @@ def replace_consumer(stream: StreamFacts, wanted: ConsumerFacts) -> Fix:
 
 def create_origin(facts: Facts, stream: StreamFacts, source: StreamSource, domain: str) -> Fix:
     """Return the command that creates the missing origin of a mirror or a source, in its domain if it has one."""
-    if source.name.startswith(_STORES) or source.consumer or (domain and " --js-" in facts.command_start):
+    if (
+        source.name.startswith(_STORES)
+        or source.consumer
+        or (domain and " --js-" in facts.format_command_start(stream.account))
+    ):
         return Fix()
     subjects = [each.src for each in source.subject_transforms] or [source.filter_subject]
     if not all(subjects):

@@ -123,7 +123,7 @@ def dedupe_and_add_fix_commands(facts: Facts, found: list[Decision]) -> list[Dec
             advised = distinct[key] = replace(each, at=each.at or facts.now())
             with suppress(UnseenError):
                 _add_advice(facts, advised)
-            advised.command = fixes.address_commands(advised.command, facts.command_start)
+            advised.command = fixes.address_commands(advised.command, facts.format_command_start(advised.account))
     return list(distinct.values())
 
 

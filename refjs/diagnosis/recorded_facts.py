@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
+import shlex
 from functools import cached_property
 from typing import TYPE_CHECKING, final
 
+from refjs.core.account.config import GLOBAL, SecurityConfig
 from refjs.core.jetstream.consumers.push_delivery import PushDelivery
 from refjs.core.stream.search import find_next_message, last_matching_message
 from refjs.core.types.steps import finish
@@ -39,6 +41,7 @@ class RecordedFacts(Facts):
     is_recorded = True
 
     def __init__(self, recorder: Recorder) -> None:
+        self._list_urls = recorder.list_urls
         self.record = recorder.record
         self.servers = recorder.servers
         self.max_payload = min((each.options.max_payload for each in self.servers.running_brokers()), default=0)
@@ -46,6 +49,13 @@ class RecordedFacts(Facts):
 
     def now(self) -> Nanos:
         return self.servers.now()
+
+    def format_command_start(self, account: str) -> str:
+        urls, brokers = self._list_urls(), self.servers.running_brokers()
+        login = _format_login_flags(brokers[0].options.security, account or GLOBAL) if brokers else None
+        if not urls or login is None:
+            return ""
+        return " ".join(["nats --no-context", shlex.quote(f"--server={','.join(urls)}"), *login])
 
     def jetstream_accounts(self) -> list[str]:
         return self.servers.accounts()
@@ -158,3 +168,18 @@ def _build_message_facts(message: StoredMessage | None) -> MessageFacts | None:
         return None
     body, size = message.body, message.header_size
     return MessageFacts(message.seq, message.subject, message.ts, body[:size], body[size:])
+
+
+def _format_login_flags(security: SecurityConfig, account: str) -> list[str] | None:
+    """Return the flags that log in to ``account``, or None if no flag does. Another account may have the same names."""
+    users = [user for each in security.accounts if each.name == account for user in each.users]
+    users += security.users if account == GLOBAL else ()
+    if security.trust is not None or security.callout is not None:
+        return ['--creds="${NATS_CREDS:?}"'] if security.trust is not None else None
+    if security.no_auth_user and any(user.name == security.no_auth_user for user in users):
+        return []
+    if name := next((user.name for user in users if user.name and user.name.isprintable()), ""):
+        return [shlex.quote(f"--user={name}"), '--password="${NATS_PASSWORD:?}"']
+    if account != GLOBAL or users or security.no_auth_user:
+        return None
+    return ['--token="${NATS_TOKEN:?}"'] if security.token else []

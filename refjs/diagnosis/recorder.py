@@ -23,10 +23,12 @@ from refjs.diagnosis.stream_log import StreamLog
 class Recorder:
     """Records the decisions of one standalone server, or of the servers of one cluster.
 
-    ``clock`` returns the servers' current time. A broker knows only the time of its last event.
+    ``clock`` returns the servers' current time. A broker knows only the time of its last event. ``list_urls`` returns
+    the URLs of the servers. Without one, no command is suggested, because it could reach another server.
     """
 
-    def __init__(self, clock: Callable[[], Nanos]) -> None:
+    def __init__(self, clock: Callable[[], Nanos], list_urls: Callable[[], list[str]] = list) -> None:
+        self.list_urls = list_urls
         self.record = Record()
         self.servers = Servers(clock)
         self.streams = StreamLog(self.record)

@@ -23,7 +23,9 @@ class Remote(Link):
         self._server, self._client, self.login = scene.server, scene.server.connect(), login
         self.sent = bytearray()
         self.distort: Callable[[bytes], bytes] = lambda data: data
-        self.sources = Monitoring(Reader(self, "", Settings(rate=rate)))
+        self.sources = Monitoring(
+            Reader(self, "", Settings(rate=rate)), command_start="nats --no-context --server=nats://127.0.0.1:1"
+        )
 
     def remember_with(self, memory: Memory) -> Remote:
         """Let the examinations share ``memory``, as those of a page do."""

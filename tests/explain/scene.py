@@ -62,7 +62,7 @@ class Scene:
 
     def __init__(self, options: BrokerOptions | None = None) -> None:
         self.server = VirtualServer(options)
-        self.recorder = Recorder(lambda: self.server.now)
+        self.recorder = Recorder(lambda: self.server.now, lambda: ["nats://127.0.0.1:1"])
         self.recorder.attach_broker(self.server.broker)
         self.app = self.connect("app")
 

@@ -120,7 +120,7 @@ def test_id_stored_three_times_gets_a_window_that_covers_all_copies(scene: Scene
 
     for each in [scene.why(msg_id="x"), *ask_both(scene, "stored_twice", "arrives-twice")]:
         assert "stored 3 times, as messages 1, 2, 3. The first and the last were 4.8 s apart" in each.text
-        assert each.command == "nats stream edit S --dupe-window=6s"
+        assert each.command == "nats --no-context --server=nats://127.0.0.1:1 stream edit S --dupe-window=6s"
 
 
 def test_copies_in_a_partly_read_stream_are_counted_as_a_minimum(scene: Scene) -> None:

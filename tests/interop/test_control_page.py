@@ -14,8 +14,10 @@ import nats
 import pytest
 from nats.js.api import StreamSource
 
-from refjs.control import Control, LocalHub
-from refjs.testing import ClusterProcesses, RealServer
+from refjs.control import Control, LocalHub, connect
+from refjs.core.types.time_text import format_duration
+from refjs.core.types.units import SECOND
+from refjs.testing import ClusterProcesses, RealServer, RefjsServer
 from tests.explain.situations.deployment import retry
 from tests.support.browser import Browser, browser
 from tests.support.texts import DECEPTIVE_TEXTS, PEOPLES_TEXTS
@@ -390,3 +392,40 @@ def test_page_names_a_killed_server_within_ten_seconds_and_shows_all_problems_at
             chromium.visit("about:blank")
     assert seconds < 10
     assert chromium.errors == []
+
+
+@pytest.mark.interop
+def test_advance_that_times_out_shows_progress_and_is_sent_once(server: Control, chromium: Browser) -> None:
+    """A browser sends a request again if it gets the status 408 on a connection that it has used before."""
+    chromium.ask(  # The page has no field for the timeout.
+        "window.fetch = (real => (url, request) => real(url, url.endsWith('advance')"
+        " ? {...request, body: JSON.stringify({duration: '1d', timeout: '1s', wait: '300ms'})} : request))(fetch)"
+    )
+
+    async def advance_with_a_silent_worker() -> None:
+        client = await nats.connect(server.url)
+        await client.subscribe("work")
+        await client.jetstream().add_consumer("ORDERS", durable_name="silent", deliver_subject="work", ack_wait=1)
+        await asyncio.to_thread(chromium.click, "#advance button")
+        await asyncio.to_thread(expect, chromium, "status", "Advancing the clock")
+        await asyncio.to_thread(expect, chromium, "status", "the clock moved only")
+        await client.close()
+
+    before = server.now()
+    asyncio.run(advance_with_a_silent_worker())
+
+    moved = format_duration(round((server.now() - before).total_seconds()) * SECOND)
+    expect(chromium, "status", f"the clock moved only {moved} in")
+
+
+@pytest.mark.interop
+def test_deleting_a_test_server_whose_page_is_open_ends_only_that_server(chromium: Browser) -> None:
+    """The page reports it, and the process goes on."""
+    with RefjsServer("--testing") as process:
+        created = connect(process.url).create()
+        chromium.open(f"{created.http_url}/refjs/")
+        created.delete()
+        expect(chromium, "status", "refjs does not answer")
+        chromium.visit("about:blank")
+        assert len(connect(process.url).servers()["servers"]) == 1
+        assert "[ERR]" not in process.log

@@ -120,9 +120,10 @@ async function showSelection(event) {
 }
 
 // Reports the text that `perform` returns in `place`, which is beside the control. Each place has one action at a time.
-async function report(place, perform) {
+async function report(place, perform, progress = "") {
   if (state.busy.has(place)) return;
   state.busy.add(place);
+  if (progress) say(progress, false, place);
   try {
     say((await perform()).text.slice(0, LISTED_MAX).join("\n"), false, place);
   } catch (error) {
@@ -134,6 +135,10 @@ async function report(place, perform) {
 }
 
 const act = (operation, fields, place = "status") => report(place, () => call(operation, fields));
+
+// The page keeps polling meanwhile, so its clock shows how far the server has come.
+const moveClock = (operation, fields) =>
+  report("status", () => call(operation, fields), "Advancing the clock, and waiting for the clients at each timer…");
 
 async function addRule() {
   const [action, on, subject, duration] = ["action", "on", "subject", "lasting"].map((id) => byId(id).value || undefined);
@@ -172,7 +177,7 @@ function search({ target }) {
   typing = setTimeout(refresh, TYPING_MS);
 }
 
-onSubmit("advance", () => act("advance", { duration: byId("duration").value }));
+onSubmit("advance", () => moveClock("advance", { duration: byId("duration").value }));
 onSubmit("ask", ask);
 onSubmit("fault", () => report("fault-status", addRule));
 onSubmit("login", () => {
@@ -180,7 +185,7 @@ onSubmit("login", () => {
   byId("token").value = "";
   refresh();
 });
-byId("next").onclick = () => act("next");
+byId("next").onclick = () => moveClock("next");
 byId("freeze").onclick = onFirstClick(() => act(state.frozen ? "unfreeze" : "freeze"));
 byId("server").onchange = () => selectServer(byId("server").value);
 byId("kind").onchange = showFieldsOfKind;

@@ -85,7 +85,7 @@ class LiveFacts(Facts):
     def __init__(self, monitoring: Monitoring, record: Record | None = None, consumer: str = "") -> None:
         self.record, self.consumer = record or Record(), consumer
         self.reader, self.monitoring = monitoring.own, monitoring
-        self.command_start, self.observer = monitoring.command_start, Observer()
+        self.observer = Observer()
         self.memory = monitoring.memory or Memory()
         self.census = Census(self.reader)
         self._reports = Reports(monitoring, lambda: self.census.answered)
@@ -186,6 +186,9 @@ class LiveFacts(Facts):
 
     def now(self) -> Nanos:
         return self.reader.link.now() + self._clock_offset
+
+    def format_command_start(self, account: str) -> str:
+        return self.monitoring.command_start
 
     def jetstream_accounts(self) -> list[str]:
         return [self.account]

@@ -36,7 +36,7 @@ class Monitoring(NamedTuple):
     system: Reader | None = None
     urls: tuple[str, ...] = ()
     route: Route = Route()
-    command_start: str = "nats"
+    command_start: str = ""
     """The start of a ``nats`` command that reaches the same server as ``own``."""
     label: str = ""
     memory: Memory | None = None

@@ -44,7 +44,7 @@ class FullStorage(NamedTuple):
             f"{self.owner} uses {self.used:,} of {self.limit:,} bytes of JetStream {self.kind}. "
             "A publish that exceeds the limit is rejected."
         )
-        change = "Raise the limit, or free space. `nats stream report` lists the streams by size."
+        change = "Raise the limit, or free space."
         level = None if self.used >= self.limit else Severity.WARNING
         found = Decision("storage_full", said, "STR-LIM-012", change, level=level)
         own = [

@@ -68,7 +68,7 @@ class Target(NamedTuple):
     route: Route = Route()
     keys: tuple[tuple[str, str], ...] = ()
     """The parts of the login that the URL cannot hold, by the names of their settings."""
-    command_start: str = "nats"
+    command_start: str = ""
     label: str = ""
     labels: tuple[tuple[str, str], ...] = ()
     """The Prometheus labels that identify this target. They are known before connecting, and contain no secret."""
