@@ -119,6 +119,7 @@ class EventLoop:
         self._reloads: set[asyncio.Task[None]] = set()
         self.met: Callable[[], object] = lambda: None
         """A callback that runs after the first connection is accepted."""
+        self._has_met = False
         self.left: Callable[[], None] = lambda: None
         """A callback that runs after the broker has cleaned up a closed connection."""
         self.passwords = PasswordPool()
@@ -243,7 +244,8 @@ class EventLoop:
         """Register a new connection and return its ID."""
         conn = self.number()
         self._connections[conn] = conversation
-        if conn == 1:
+        if not self._has_met:  # In a cluster, a route has taken the first number.
+            self._has_met = True
             self._loop.call_soon(self.met)
         return conn
 

@@ -8,15 +8,16 @@ import pytest
 
 from benchmarks.soak import CONFIG, Plan, Report, soak
 from refjs.testing.peer import RefjsServer
+from tests.support.leaf_sites import stable_ports
 
 KIB = 1024
 
 pytestmark = pytest.mark.req("PRO-LIV-002", "PRO-OPS-002", "PRO-CON-005")
 
 
-def besiege(plan: Plan) -> Report:
+def besiege(plan: Plan, config: str = "") -> Report:
     """Run the soak. The server must survive it and exit cleanly."""
-    with RefjsServer(config=CONFIG) as server:
+    with RefjsServer(config=CONFIG + config, jetstream=not config) as server:
         report = asyncio.run(soak(server, plan))
         assert server.stop() == 0
         assert "[FTL]" not in server.log
@@ -41,6 +42,17 @@ def test_memory_is_released_after_many_subscribers_disconnect() -> None:
     report = besiege(Plan(connections=100, subscriptions=1000, seconds=0.1, rounds=1))
     taken = report.rounds[0].memory_full - report.memory_before
     assert taken > 30 * KIB
+    assert report.rounds[0].memory_after <= report.memory_before + taken // 2
+
+
+@pytest.mark.long
+def test_server_whose_first_connection_was_a_route_releases_memory_too() -> None:
+    """Routes and clients share one series of connection IDs, so the first client need not have the first ID."""
+    (port,) = stable_ports(1)
+    with RefjsServer(config=f'cluster {{ name: c, listen: "127.0.0.1:{port}" }}', jetstream=False):
+        member = f'cluster {{ name: c, listen: "127.0.0.1:-1", routes: ["nats://127.0.0.1:{port}"] }}'
+        report = besiege(Plan(connections=100, subscriptions=1000, seconds=0.1, rounds=1), member)
+    taken = report.rounds[0].memory_full - report.memory_before
     assert report.rounds[0].memory_after <= report.memory_before + taken // 2
 
 

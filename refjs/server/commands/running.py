@@ -40,8 +40,8 @@ _SWITCH_SECONDS: Final = 0.001
 _COLLECTIONS: Final = (10_000, 5, 2_000)
 """The garbage collector's thresholds (``gc.set_threshold``).
 
-Full garbage collections can be rare, because handling a message creates no reference cycles. The thresholds for young
-objects are low, so that each garbage collection pauses the server only briefly.
+Handling a message creates no reference cycles, so full collections are left to ``memory.collect_garbage_regularly``.
+The thresholds for young objects are low, so that each garbage collection pauses the server only briefly.
 """
 _IDLE_SECONDS: Final = 1
 """How long after the first client connects the server starts returning free memory to the OS.
@@ -133,7 +133,7 @@ async def run_server(
     With ``outlives_failure``, only a signal ends the call, because the process also runs other servers.
     """
     log = server.log
-    server.met = partial(_tune_memory_on_first_client, server)
+    server.met = partial(_tune_memory_on_first_client, server, is_alone=not outlives_failure)
     try:
         write_pid_file(server.options)
         await server.start()
@@ -160,18 +160,22 @@ async def run_server(
         log.close()
 
 
-def _tune_memory_on_first_client(server: Server) -> None:
+def _tune_memory_on_first_client(server: Server, *, is_alone: bool) -> None:
     """Configure the C allocator to keep freed memory for reuse, and schedule the start of ``MemoryTrimmer``.
 
     The allocator settings must be applied before client traffic makes the heap grow. ``MemoryTrimmer`` returns free
     memory to the OS after many clients have disconnected.
     """
     memory.retain_freed_memory()
-    asyncio.get_running_loop().call_later(_IDLE_SECONDS, _start_memory_trimmer, server)
+    asyncio.get_running_loop().call_later(_IDLE_SECONDS, partial(_start_memory_trimmer, server, is_alone=is_alone))
 
 
-def _start_memory_trimmer(server: Server) -> None:
-    trimmer = memory.MemoryTrimmer(asyncio.get_running_loop())
+def _start_memory_trimmer(server: Server, *, is_alone: bool) -> None:
+    loop, collect = asyncio.get_running_loop(), memory.clear_free_lists
+    if is_alone:  # A process with test servers discards whole cores, which must not stay frozen.
+        collect = memory.collect_garbage
+        memory.collect_garbage_regularly(loop)
+    trimmer = memory.MemoryTrimmer(loop, partial(memory.return_free_memory_to_os, collect))
     server.set_disconnect_callback(trimmer.schedule_trim_on_disconnect)
     trimmer.schedule_trim_on_disconnect()  # Many clients may already have connected and disconnected.
 

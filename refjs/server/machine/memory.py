@@ -1,4 +1,4 @@
-"""Returns memory to the operating system after many clients have disconnected.
+"""Collects cyclic garbage regularly, and returns memory to the operating system after many clients have disconnected.
 
 Python releases memory in arenas of 1 MiB, and only when an arena is completely empty. Python keeps some freed objects
 on free lists for reuse. After a thousand clients disconnect, many of Python's memory arenas cannot be released because
@@ -13,6 +13,7 @@ import asyncio
 import ctypes
 import gc
 from collections.abc import Callable
+from functools import partial
 from time import thread_time
 from typing import Final, final
 
@@ -48,6 +49,15 @@ running time.
 
 _SHARE_MAX: Final = 10_000
 
+_COLLECT_SECONDS: Final = 30.0
+"""The interval between collections. Python's own thresholds would leave a deleted stream or consumer for months."""
+_COLLECT_ALL_SECONDS: Final = 24 * 3600.0
+"""The interval between the collections that also scan the frozen objects, which can pause a large server."""
+_LONG_SECONDS: Final = 0.02
+"""The CPU time of a collection after which its survivors are frozen."""
+_PROMOTIONS_MAX: Final = 2
+"""After more collections of the middle generation than this, the oldest one is too large for a short pause."""
+
 
 def retain_freed_memory() -> None:
     """Configure glibc to keep freed memory for reuse instead of returning it to the OS after each event.
@@ -60,14 +70,41 @@ def retain_freed_memory() -> None:
             _OPTION(option, size)
 
 
-def return_free_memory_to_os() -> None:
-    """Return this process's free memory to the operating system."""
+def collect_garbage() -> None:
+    """Run a full collection, and keep it short. A large number of objects is frozen, so that it is not scanned."""
+    if gc.get_count()[2] > _PROMOTIONS_MAX:
+        gc.collect(1)
+        gc.freeze()
+    began = thread_time()
+    gc.collect()
+    if thread_time() - began > _LONG_SECONDS:
+        gc.freeze()
+
+
+def collect_garbage_regularly(loop: asyncio.AbstractEventLoop, since_all: float = 0.0) -> None:
+    """Collect garbage now and at intervals. ``since_all`` is the time since the frozen objects were scanned."""
+    if since_all >= _COLLECT_ALL_SECONDS:
+        gc.unfreeze()
+        since_all = 0.0
+    began = thread_time()
+    collect_garbage()
+    cost = thread_time() - began
+    # A large memory stream can replace all its messages between two collections, so that each of them is long.
+    interval = _COLLECT_SECONDS if cost <= _LONG_SECONDS else _SHARE_MAX * cost
+    loop.call_later(interval, partial(collect_garbage_regularly, loop, since_all + interval))
+
+
+def clear_free_lists() -> None:
+    """Run a full collection that scans no old object, and that leaves none frozen."""
     gc.collect(0)  # Collect young objects now, because ``gc.unfreeze`` moves them to the oldest generation.
-    # A full garbage collection clears Python's free lists. Calling ``gc.freeze`` first makes the collection fast,
-    # because frozen objects are not scanned.
     gc.freeze()
     gc.collect()
     gc.unfreeze()
+
+
+def return_free_memory_to_os(collect: Callable[[], None] = clear_free_lists) -> None:
+    """Return this process's free memory to the operating system. ``collect`` must run a full collection."""
+    collect()  # Only a full collection clears Python's free lists.
     if _TRIM is not None:
         _TRIM(0)
 

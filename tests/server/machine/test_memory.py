@@ -3,16 +3,24 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import time
-from collections.abc import Callable
+import weakref
+from collections.abc import Callable, Iterator
 from itertools import pairwise
 from typing import cast
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from refjs.server.machine.gauges import resident
-from refjs.server.machine.memory import MemoryTrimmer, retain_freed_memory, return_free_memory_to_os
+from refjs.server.machine.memory import (
+    MemoryTrimmer,
+    collect_garbage_regularly,
+    retain_freed_memory,
+    return_free_memory_to_os,
+)
 
 
 class Loop:
@@ -61,6 +69,28 @@ class Scene:
         for moment in times:
             self.loop.turn(moment)
             self.tidier.schedule_trim_on_disconnect()
+
+
+@pytest.fixture
+def frozen_heap() -> Iterator[None]:
+    """Exclude the objects of the test session from collections, as a server does with its modules."""
+    gc.freeze()
+    yield
+    gc.unfreeze()
+
+
+@pytest.mark.usefixtures("frozen_heap")
+def test_old_cycle_is_collected_within_a_minute_of_its_end() -> None:
+    """A consumer or a stream is such a cycle. It has reached the oldest generation before it is deleted."""
+    loop, scene = Loop(), Scene()
+    collect_garbage_regularly(cast("asyncio.AbstractEventLoop", loop))
+    loop.turn(100)
+    ended = weakref.ref(scene)
+    del scene
+    gc.collect(1)
+    assert ended() is not None
+    loop.turn(160)
+    assert ended() is None
 
 
 def test_burst_of_disconnects_triggers_one_cleanup() -> None:
