@@ -15,10 +15,11 @@ from sim.checkers.evidence import DELETIONS, Evidence, Publish, Read
 from sim.checkers.expectations import Removals
 from sim.checkers.leadership import ENDS_LEAD, had_stale_leader
 from sim.checkers.verdict import Finding, Verdict, format_violation, verdict_from_findings
+from sim.faults import Upgrade
 from sim.histories.records import Mark, Marked, Outcome
 from sim.world.world import NEVER
 
-P15: Final = "a read returns the latest message, or the latest as of when its server was replaced as leader"
+P15: Final = "a read returns the latest message, unless an imitated leader was replaced without noticing"
 
 
 @final
@@ -89,8 +90,8 @@ def count_misordered_appends(writes: list[Publish], reads: list[Read]) -> int:
 def check_no_stale_reads(evidence: Evidence) -> Verdict:
     """P15: check that a leader's response to a read includes the most recently acknowledged message.
 
-    A leader that was replaced without noticing may return the message that was the latest at the time of its
-    replacement. The check is skipped if leadership changes were not recorded.
+    In an imitated release, a leader that was replaced without noticing may return the message that was the latest at
+    the time of its replacement. The check is skipped if leadership changes were not recorded.
     """
     findings: list[Finding] = []
     examined = 0
@@ -111,7 +112,7 @@ def check_no_stale_reads(evidence: Evidence) -> Verdict:
                 continue
             examined += 1
             last = _last_acked_publish(written.get(read.record.subject, []), read.invoked)
-            if last is not None and read.seq < last.seq:
+            if last is not None and read.seq < last.seq and not _promises_fresh_reads(evidence):
                 last = _last_acked_publish(
                     written[read.record.subject], _last_sole_leader_time(evidence, stream, led, read)
                 )
@@ -121,6 +122,15 @@ def check_no_stale_reads(evidence: Evidence) -> Verdict:
                     format_violation(read.effective_by, read, expected=f"the value of {last}", actual=actual)
                 )
     return verdict_from_findings("P15", P15, findings, examined=examined)
+
+
+def _promises_fresh_reads(evidence: Evidence) -> bool:
+    """Return whether every server of the run is refjs with all its guarantees."""
+    plan = evidence.plan
+    if plan is None or plan.setup is None or plan.setup.without:
+        return False
+    releases = {plan.setup.release, *(each.release for each in plan.faults if isinstance(each, Upgrade))}
+    return releases <= {"", "refjs"}
 
 
 def _find_wrong_values(evidence: Evidence, stream: str, reads: list[Read]) -> list[Finding]:

@@ -119,7 +119,7 @@ class Profile:
     def adjust_options(self, options: ClusterOptions) -> None:
         """Make a server follow this profile. The Raft groups of nats-server do not notice a closed route."""
         options.rules, options.cautious = self.rules, self.cautious
-        options.fails_over_at_once = self.release == REFJS
+        options.fails_over_at_once = options.confirms_reads = self.release == REFJS
         options.counter_campaign, options.trusts_open_routes = self.counter_campaign, self.trusts_open_routes
 
     def configured(self, sync_interval: Nanos | None) -> Profile:

@@ -407,6 +407,8 @@ class Node:
             self._peer_receipts.receive(note)
         elif note.topic in (Topic.OUTPUT_FULL.value, Topic.OUTPUT_DRAINED.value):
             self._peer_outputs.receive(note)
+        elif note.topic in (Topic.LEASE_REQUEST.value, Topic.LEASE.value):
+            self._logs.receive_lease_note(note)
         elif note.topic == Topic.REMOVED.value:
             self._logs.is_removed = True
         elif self._storage_limits is None or self._storage_limits.should_accept_replica_note(note):
@@ -530,7 +532,7 @@ class Node:
         if group.work.has_overfilled:
             group.work.has_overfilled = False
             self._accounts.backpressure.report_full_backlog(group)
-        messages, sync = group.ready()
+        messages, sync = group.ready(self._logs.now)
         if group.work.has_announced:
             messages = self._logs.repeat_or_drop_snapshot_offers(group, messages)
         if messages:

@@ -53,8 +53,10 @@ class ClusterOptions:
     counter_campaign: Nanos = 0
     """See ``RaftConfig.counter_campaign``. Only an imitated release sets this."""
     pauses_for_handover: bool = True
-    """Whether a step-down delays requests. Only ``cluster.weakening`` changes this setting and the next two."""
+    """Whether a step-down delays requests. Only ``cluster.weakening`` changes this setting and the next three."""
     fails_over_at_once: bool = True
     """Whether a closed route starts elections, and repeats the pull requests that the peer was serving."""
+    confirms_reads: bool = True
+    """Whether a replica answers a get only if no newer write can exist. Only an imitated release changes this."""
     prompt_commit: bool = False
     """Whether the followers of a stream learn of each commit immediately, instead of with the next entry."""

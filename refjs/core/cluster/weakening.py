@@ -115,6 +115,7 @@ class Weakening:
         """Apply the switches that the core has itself."""
         options.pauses_for_handover = Guarantee.SEAMLESS_STEP_DOWN not in self.without
         options.fails_over_at_once = Guarantee.FAST_FAILOVER not in self.without
+        options.confirms_reads = options.confirms_reads and Guarantee.FRESH_READS not in self.without
         options.prompt_commit = Guarantee.FRESH_READS in self.without
 
     def record_stop(self, broker: Broker) -> list[str]:

@@ -19,6 +19,7 @@ from refjs.core.storage.write_ahead_log import Wal
 from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.steps import Steps, finish
+from refjs.core.types.units import Nanos
 
 TIMED_CHECKPOINT_MAX: Final = 1 << 20
 """A larger checkpoint would delay clients, so only the size of the log or a shutdown causes the next one."""
@@ -88,6 +89,14 @@ class Log[E](ABC):
     def must_keep_entries_small(self) -> bool:
         """Return whether an entry of consecutive publishes must stay small, because damage loses all of them."""
         return False
+
+    def may_read(self, now: Nanos) -> bool:
+        """Return whether this leader is certain that no other one has acknowledged a write before ``now``."""
+        return True
+
+    def defer_read(self, retry: Callable[[], None], now: Nanos) -> None:
+        """Call ``retry`` after ``may_read`` has become true or the leader is deposed, unless that takes seconds."""
+        retry()
 
     def hands_over(self) -> bool:
         """Return whether this replica is transferring leadership, so that its earlier proposals may still commit."""

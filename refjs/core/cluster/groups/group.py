@@ -13,6 +13,7 @@ from refjs.core.cluster.groups.catch_up import CatchUp
 from refjs.core.cluster.groups.group_bodies import GroupBodies
 from refjs.core.cluster.groups.membership_change import CAUGHT_UP, MembershipProgress
 from refjs.core.cluster.groups.memory_streams import MemoryStreamFiles
+from refjs.core.cluster.groups.read_lease import ReadLease
 from refjs.core.cluster.groups.replica_health import ReplicaHealth
 from refjs.core.cluster.groups.replica_work import ReplicaWork
 from refjs.core.engine.timers import FAR, Timer
@@ -71,6 +72,7 @@ class Group:
         "is_paused",
         "lacks_quorum",
         "lacks_space",
+        "lease",
         "led_since",
         "led_until",
         "memory_files",
@@ -149,6 +151,8 @@ class Group:
         """Whether the stream is busy with a long job, so that its state may be behind Raft's applied index."""
         self.was_leading = False
         """Whether this server could act as leader when the group was last processed."""
+        self.lease: ReadLease | None = None
+        """The lease for reads. The meta group has none, and neither has a stream of an imitated release."""
         self.work = ReplicaWork()
         self._all_touched = all_touched
 
@@ -217,9 +221,17 @@ class Group:
         if self.wanted or not self.raft.is_idle():
             self.schedule_processing()
 
-    def ready(self) -> tuple[list[Message], int]:
-        """Queue Raft's committed entries, and return Raft's outgoing messages and its fsync request."""
+    def ready(self, now: Nanos = 0) -> tuple[list[Message], int]:
+        """Queue Raft's committed entries, and return Raft's outgoing messages and its fsync request.
+
+        Only a group with a lease needs ``now``.
+        """
         ready = self.raft.ready(applies=not self.is_paused)
+        lease, state = self.lease, self.raft.state
+        if lease is not None and state.transfer_to:
+            lease.note_transfer()
+        if lease is not None and lease.promised_until:
+            ready.messages = lease.hold_back_votes(ready.messages, now)
         self.has_changes = ready.snapshot is not None or len(ready.committed) > 0
         if ready.snapshot is not None:
             self.snapshot, self.committed = ready.snapshot, []
@@ -480,6 +492,13 @@ class GroupLog[E](Log[E]):
     def request_processing(self) -> bool:
         self._group.schedule_transfer_or_repair()
         return True
+
+    def may_read(self, now: Nanos) -> bool:
+        return self._group.lease is None or self._group.lease.may_read(now)
+
+    def defer_read(self, retry: Callable[[], None], now: Nanos) -> None:
+        assert self._group.lease is not None, "only a lease makes a read wait"
+        self._group.lease.defer_read(retry, now)
 
     def hands_over(self) -> bool:
         raft = self._group.raft

@@ -9,11 +9,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import Final, final
 
 from refjs.core.cluster.groups.group import Group, GroupLog
 from refjs.core.cluster.groups.group_bodies import open_group_bodies, open_raft_log_file, snapshot_assignment_revision
 from refjs.core.cluster.groups.memory_streams import MemoryStreamFiles
+from refjs.core.cluster.groups.read_lease import ReadLease
 from refjs.core.cluster.groups.replica_health import ReplicaHealth
 from refjs.core.cluster.groups.replica_work import IN_PARTS, Topic
 from refjs.core.cluster.groups.unreadable_replicas import UnreadableReplicas
@@ -411,7 +413,16 @@ class ClusterLogs(Logs):
 
     def send(self, peer: ServerId, group: Group, topic: Topic, body: bytes) -> None:
         """Send a note to another replica of ``group``."""
-        self._roster.send(peer, ReplicaNote(self._options.me, group.name, topic.value, body))
+        self._send_to_replica(group.name, peer, topic, body)
+
+    def _send_to_replica(self, group: str, peer: ServerId, topic: Topic, body: bytes) -> None:
+        self._roster.send(peer, ReplicaNote(self._options.me, group, topic.value, body))
+
+    def receive_lease_note(self, note: ReplicaNote) -> None:
+        """Pass a note to the lease of its group."""
+        group = self.groups.get(note.group)
+        if group is not None and group.lease is not None and group.raft.state.open:
+            group.lease.receive(note, self.now)
 
     def queue_replica_note(self, note: ReplicaNote) -> None:
         """Queue a note for its group, which handles it after applying the committed entries."""
@@ -494,6 +505,8 @@ class ClusterLogs(Logs):
                 group.work.offer = message.message
                 group.schedule_transfer_or_repair()
         else:
+            if group.lease is not None and group.lease.promised_until:
+                group.lease.end_promise_if_transfer(message.message)
             group.raft.step(message.message, self.now)
             group.schedule_if_work_pending()
 
@@ -589,6 +602,10 @@ class ClusterLogs(Logs):
         group = Group(name, raft, self.touched)
         group.is_damage_logged, group.work.replayed_to = is_damaged, raft.last_index
         if name != META:
+            if self._options.confirms_reads:
+                group.lease = ReadLease(
+                    raft, self.timers, partial(self._send_to_replica, name), group.schedule_processing
+                )
             group.memory_files = memory_files
             group.body_store = open_group_bodies(self._disk, name, file, cipher, store, self.sizes)
         self.groups[name] = group

@@ -35,6 +35,9 @@ class Topic(IntEnum):
     OUTPUT_FULL = 11
     OUTPUT_DRAINED = 12
     """These two notes belong to no group either (``cluster.clients.peer_outputs``)."""
+    LEASE_REQUEST = 20
+    LEASE = 21
+    """The two notes of ``cluster.groups.read_lease``. They need ``RULES_12``."""
 
 
 @final

@@ -1,16 +1,19 @@
 """Detection of Raft groups that have lost their quorum, and the advisories that report the loss (EVT-ADV-013).
 
-The lost-quorum advisory is repeated until the group has a quorum again. While a stream has no leader, every server that
-still has the stream's messages serves direct gets.
+The lost-quorum advisory is repeated until the group has a quorum again. While a stream has no leader, the survivor of
+two replicas serves direct gets. In an imitated release, every replica does.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
 from typing import Final, final
 
-from refjs.core.account.subscription import Receiver, Subscription
+from refjs.core.account.subscription import Subscription
 from refjs.core.cluster.groups.group import Group
 from refjs.core.cluster.groups.logs import META, ClusterLogs
+from refjs.core.cluster.groups.read_lease import has_every_write
 from refjs.core.cluster.groups.replica_health import ReplicaHealth
 from refjs.core.cluster.routes.roster import Roster
 from refjs.core.engine.jobs import walk_values
@@ -43,7 +46,9 @@ class LostQuorums:
         self._logs = logs
         self._roster = roster
         self._reported_at: dict[str, Nanos] = {}
-        self._leaderless_streams = LeaderlessStreams()
+        self._leaderless_streams = LeaderlessStreams(
+            lambda name: name in logs.groups and _may_serve_without_leader(logs.groups[name])
+        )
 
     def publish_advisories(self, jetstream: JetStream) -> Steps[None]:
         """Publish an advisory for each stream that has lost its quorum.
@@ -68,7 +73,7 @@ class LostQuorums:
                 self._reported_at[group.name] = last
             yield 1
         for name in [*self._logs.groups, *self._leaderless_streams.hosts]:
-            is_leaderless = name in self._logs.groups and self._logs.groups[name].is_leaderless()
+            is_leaderless = name in self._logs.groups and _may_serve_without_leader(self._logs.groups[name])
             self._leaderless_streams.set_host(name, jetstream.local_replica_for_group(name) if is_leaderless else None)
             yield 1
 
@@ -82,6 +87,10 @@ class LostQuorums:
             yield from host.leader_advisory_publisher().publish_quorum_lost(again=again)
         elif group.name == META and not again:
             self._logs.log(Level.WARN, _ALONE)
+
+
+def _may_serve_without_leader(group: Group) -> bool:
+    return group.is_leaderless() and (group.lease is None or has_every_write(group.raft))
 
 
 def _reapply_entries_after_restart(group: Group) -> None:
@@ -120,7 +129,9 @@ class LeaderlessStreams:
     While a stream has a leader, only the leader responds to direct gets, so a direct get is as fresh as any other read.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, may_serve: Callable[[str], bool] = lambda _group: True) -> None:
+        """``may_serve`` is asked for each request, because a group can get a leader at any time."""
+        self._may_serve = may_serve
         self.hosts: dict[str, StreamHost] = {}
         self._subscriptions: dict[str, list[Subscription]] = {}
 
@@ -132,14 +143,10 @@ class LeaderlessStreams:
                 account.unsubscribe(subscription)
         if host is not None and group not in self.hosts and host.replica.stream.config.allow_direct:
             self.hosts[group] = host
-            self._subscriptions[group] = direct_get_subscriptions(host.name, _make_direct_get_handler(host))
+            self._subscriptions[group] = direct_get_subscriptions(host.name, partial(self._serve_direct_get, group))
             host.account.add_subscriptions(self._subscriptions[group])
 
-
-def _make_direct_get_handler(host: StreamHost) -> Receiver:
-    def receive(message: Message) -> bool:
+    def _serve_direct_get(self, group: str, message: Message) -> bool:
         """Serve a direct get. Look up the replica on each call, because installing a snapshot replaces it."""
-        direct = DirectGet(host, host.account)
-        return direct.receive(message)
-
-    return receive
+        host = self.hosts[group]
+        return (host.leading or self._may_serve(group)) and DirectGet(host, host.account).receive(message)

@@ -258,14 +258,18 @@ class ApiService:
             return
         host = self._streams.hosts.get(stream)
         if host is not None and host.waiting.must_wait and endpoint in _OF_ONE_STREAM:  # STR-LIM-015
-            retry = partial(self._retry_request, decider=decider)
-            host.waiting.add(bind_request_to_sender(self._engine.router, message, retry))
+            host.waiting.add(self._bind_retry(message, decider))
+        elif host is not None and words == "STREAM.MSG.GET" and not host.may_read():  # CLU-RD-003
+            host.log.defer_read(self._bind_retry(message, decider), self._engine.now)
         elif decider.server and (refusal := owner.offline_error(words, stream)):
             self._serve_request(endpoint, tokens, message, refusal)
         elif owner.is_responsible_for(stream):
             self._serve_request(endpoint, tokens, message, owner.why_unable(words, stream, tokens[-1]))
         elif decider.server:
             self._forward_request(message, decider, find)
+
+    def _bind_retry(self, message: Message, decider: Decider) -> Callable[[], None]:
+        return bind_request_to_sender(self._engine.router, message, partial(self._retry_request, decider=decider))
 
     def _retry_request(self, message: Message, decider: Decider) -> None:
         if self._subscriptions:  # Otherwise, the account has lost JetStream while the request waited.

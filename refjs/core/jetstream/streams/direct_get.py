@@ -61,6 +61,7 @@ class DirectGet:
         self._account = account
         self._stream = host.replica.stream
         self._lose = host.remove_unreadable_message
+        self._host = host
         self._waiting = host.waiting
         self._leadership = host.leadership
         self._pause = host.pause
@@ -90,6 +91,8 @@ class DirectGet:
             self._send_status(reply, _DEPOSED)
         elif self._waiting.must_wait:
             self._waiting.add(partial(self._answer_request, reply, request))
+        elif not self._host.may_read():
+            self._host.log.defer_read(partial(self._answer_request, reply, request), self._engine.now)
         elif is_multiple or request.next_by_subj or has_wildcards(last_of):
             self._pause.read(self._search_and_answer(reply, request))
         else:

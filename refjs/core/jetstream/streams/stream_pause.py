@@ -36,6 +36,7 @@ from refjs.core.storage.log import Log, LogPause
 from refjs.core.stream import paging
 from refjs.core.stream.store import stored_size
 from refjs.core.types.message import Message
+from refjs.core.types.rule_set import RULES_12
 from refjs.core.types.steps import Steps, finish
 from refjs.core.types.units import Nanos
 
@@ -50,6 +51,11 @@ class PausedStream(StreamGroup):
     log: Log[GroupEntry]
     pause: StreamPause
     quota: AccountQuota
+
+    def may_read(self) -> bool:
+        """Return whether a get may be answered now. Otherwise, the caller passes it to ``Log.defer_read``."""
+        engine = self.engine
+        return not self.leading or engine.cluster_view.rules < RULES_12 or self.log.may_read(engine.now)
 
     @abstractmethod
     def propose_and_pause(self, entry: GroupEntry) -> None:
