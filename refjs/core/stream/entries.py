@@ -164,7 +164,7 @@ class MessageLost:
 class TrimRange:
     """Remove all messages in ``[start, end)``, as one step of enforcing a lowered stream limit.
 
-    Up to 0.6.0, the leader proposed this entry if an update lowered ``max_msgs``, ``max_bytes`` or ``max_age``.
+    Only 0.6.0 and earlier did that. A restore uses this entry for the deleted messages of a backup.
     """
 
     __slots__ = ("end", "start", "timestamp")

@@ -30,7 +30,8 @@ class SerialOrder:
     def judge_entry(self, stream: ModelStream, change: Change) -> Iterator[Compared]:
         """Yield a difference for a part of a removal, because other entries could come before the next part."""
         entry, outcome = change.entry, change.outcome
-        if isinstance(entry, PurgeRange | TrimRange | TrimPerSubject | ReleaseForConsumer):
+        is_step = isinstance(entry, PurgeRange | TrimRange | TrimPerSubject | ReleaseForConsumer)
+        if is_step and change.replica.revision:  # A restore removes ranges before the stream exists.
             yield "entry", f"the step {type(entry).__name__}", "the whole removal"
         if isinstance(entry, Adopt):  # ``max_age`` may have changed.
             self._last_seq = 0

@@ -41,18 +41,15 @@ def test_direct_get_never_sees_a_partial_atomic_batch() -> None:
     clients = [net.connect(name) for name in net.names]
     config = {"name": "S", "subjects": ["s.>"], "num_replicas": 3, "allow_direct": True, "allow_atomic": True}
     assert "error" not in clients[0].api("STREAM.CREATE.S", config)
+    clients[0].request("$JS.API.DIRECT.GET.S", b'{"seq":1}')  # The leader gets its lease.
     for number in range(1, 6):
         pairs = [(b"Nats-Batch-Id", b"b"), (b"Nats-Batch-Sequence", b"%d" % number)]
         block = headers.build(b"", [*pairs, (b"Nats-Batch-Commit", b"1")] if number == 5 else pairs)
         clients[0].ask(f"s.{number}", b"x", block)
-    seen: set[int] = set()
+    asked = []
     for _ in range(200):
-        net.run(SECOND // 1000)
-        for client in clients:
-            inbox = client.ask("$JS.API.DIRECT.GET.S", b'{"multi_last":["s.*"]}')
-            net.run(SECOND // 1000)
-            answer = client.answer(inbox)
-            if answer is not None:
-                more = headers.get(answer.headers, b"Nats-Num-Pending")
-                seen.add(0 if more is None else int(more) + 1)
+        asked += [(client, client.ask("$JS.API.DIRECT.GET.S", b'{"multi_last":["s.*"]}')) for client in clients]
+        net.run(SECOND // 4000)
+    answers = [answer for client, inbox in asked if (answer := client.answer(inbox)) is not None]
+    seen = {int(headers.get(each.headers, b"Nats-Num-Pending") or -1) + 1 for each in answers}
     assert seen == {0, 5}
