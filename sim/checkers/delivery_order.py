@@ -123,7 +123,8 @@ def earliest_send_times(evidence: Evidence) -> dict[tuple[str, Seq], Nanos]:
 
     A delivery can reach the client much later than the server sent it. A delivery is sent after all earlier deliveries
     and after its message was published. If the server clocks are correct, an unacknowledged message is redelivered only
-    after its ack wait has expired.
+    after its ack wait has expired. An earlier arrival refutes that: nats-server redelivers at once if it could not send
+    a message, for example while a leaf node reconnects.
     """
     terms, naks = evidence.consumer_terms(), {acked.consumer for acked in evidence.of(Acked) if acked.kind == "nak"}
     exact = not evidence.had_wrong_clocks()
@@ -138,8 +139,8 @@ def earliest_send_times(evidence: Evidence) -> dict[tuple[str, Seq], Nanos]:
         for delivered in deliveries:
             if delivered.consumer_seq:
                 since = published.get((stream, delivered.value), 0)
-                waited = max(0, (delivered.delivery - 1) * wait - evidence.bounds.clock_ns)
-                latest = max(latest, since + waited)
+                due = since + max(0, (delivered.delivery - 1) * wait - evidence.bounds.clock_ns)
+                latest = max(latest, due if due <= delivered.at else since)
                 times[consumer, delivered.consumer_seq] = latest
     return times
 

@@ -93,6 +93,14 @@ def test_ack_all_covers_lost_deliveries_of_earlier_messages() -> None:
     )
 
 
+def test_c6_accepts_a_redelivery_that_arrived_before_its_ack_wait_and_before_the_ack() -> None:
+    """nats-server redelivers at once after a leaf node has reconnected, so the ack wait says nothing about the time."""
+    start = *created(CONSUMER, terms=ConsumerTerms(ack_wait=30 * SECOND)), published(1, 1, 5)
+    early, confirmed = got(1, SECOND, delivery=2, number=2), AckConfirmed(2 * SECOND, "c1", CONSUMER, 1)
+    assert verdict("C6", *start, early, confirmed).ok
+    assert not verdict("C6", *start, early, confirmed, got(1, 70 * SECOND, delivery=3, number=3)).ok
+
+
 def test_c6_reports_the_real_redelivery_if_a_consumer_seq_is_reused() -> None:
     """A reused consumer sequence makes the first delivery look late. C6 must report the real redelivery instead."""
     first = published(1, 1, 5), got(1, 10, number=1), AckConfirmed(11, "c1", CONSUMER, 1), published(2, 1, 3 * SECOND)
