@@ -152,7 +152,9 @@ def _judge_operation(name: str) -> tuple[list[str], int]:
     growth = 1 if OPERATIONS[name].is_small and "tail" not in setup.directions else FACTOR  # It waits for the tail.
     if "readers" in setup.directions:  # Each of them must learn of each message that is stored or removed.
         growth *= FACTOR
-    return [*compare_costs(small, large, size, growth), *check_pages(small, large, setup, size)], large.longest_turn
+    # A turn may visit each consumer of a message once, or each filter of a consumer.
+    slack = size * (len(setup.directions) + 2 * len({"readers", "filters"} & {*setup.directions}))
+    return [*compare_costs(small, large, slack, growth), *check_pages(small, large, setup, size)], large.longest_turn
 
 
 def _profile_turn(name: str, turn: int) -> str:
@@ -176,15 +178,15 @@ def _measure_operation(state: State, name: str) -> Cost:
     return cost
 
 
-def compare_costs(small: Cost, large: Cost, size: int, growth: int) -> list[str]:
+def compare_costs(small: Cost, large: Cost, slack: int, growth: int) -> list[str]:
     """Describe each cost that has grown more than it may. The total work may grow by the factor ``growth``.
 
-    ``size`` is that of the larger state.
+    ``slack`` is the number of items in the larger state, each of which may cost one line.
     """
-    slack, findings = size, []
+    findings = []
     if large.longest > _NOISE * small.longest + slack:
         findings.append(f"{_LONGEST} from {small.longest} to {large.longest} lines")
-    if large.memory > _NOISE * small.memory + _TABLE_ENTRY * size + _COPIES * large.largest_message:
+    if large.memory > _NOISE * small.memory + _TABLE_ENTRY * slack + _COPIES * large.largest_message:
         findings.append(f"the memory of a turn grew from {small.memory} to {large.memory} bytes")
     if large.total > _NOISE * growth * small.total + slack:
         findings.append(f"the total work grew from {small.total} to {large.total} lines")

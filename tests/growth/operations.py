@@ -198,6 +198,18 @@ def _keep_writing(state: State) -> None:
         state.net.run(MILLISECOND // 10)
 
 
+def _publish_burst(state: State) -> None:
+    state.client.send(b"".join(b"PUB s.many.%d 1\r\nx\r\n" % (number % 2) for number in range(100)))
+    _publish("s.many.0")(state)
+
+
+def _ack_with_all_readers(state: State) -> None:
+    """Let every other consumer finish with the messages, so that an ack of ``ALL`` must ask each of them."""
+    for name in [each for each in state.host.replica.consumers if each != "ALL"]:
+        state.require(f"CONSUMER.RESET.S.{name}", {"seq": state.host.replica.stream.store.last_seq})
+    state.pull("ALL", state.count - 1)
+
+
 def _update_keys(state: State) -> None:
     state.net.heal()
     state.publish((subject, b"", b"new") for subject in list_keys(state, 2))
@@ -324,6 +336,8 @@ OPERATIONS: Final = {
     "publish, atomic batch": Operation(_publish_atomic_batch),
     "publish, atomic batch with an expected wildcard": Operation(_commit_batch_expecting_wildcard),
     "publish, fast batch": Operation(_publish_fast_batch, is_small=True),
+    "publish, burst": Operation(_publish_burst),
+    "publish, burst at max_msgs": Operation(_publish_burst, lambda state: _update(max_msgs=state.count)(state)),
     "publish, every key": Operation(_update_keys, needs_direction="keys"),
     "publish, every key with waiting pulls": Operation(_watch_key_updates, needs_direction="filters"),
     "direct get, every key": Operation(_get_keys, needs_direction="keys"),
@@ -346,6 +360,10 @@ OPERATIONS: Final = {
     "nak": Operation(_acknowledge("EACH", b"-NAK"), is_small=True),
     "term": Operation(_acknowledge("EACH", b"+TERM"), is_small=True),
     "ack all": Operation(_acknowledge("ALL", b"+ACK")),
+    "ack all, last reader": Operation(_acknowledge("ALL", b"+ACK"), _ack_with_all_readers, needs_direction="readers"),
+    "consumer delete, last reader": Operation(
+        _request("CONSUMER.DELETE.S.ALL"), _ack_with_all_readers, needs_direction="readers"
+    ),
     "ack all, new deadlines": Operation(
         _acknowledge("ALL", b"+ACK"), _create_consumer("ALL", ack_policy="all", ack_wait=2 * ACK_WAIT)
     ),

@@ -59,7 +59,7 @@ SETTINGS: Final = {
     "server limits": Settings({"bounds": JetStreamBounds(_PLENTY, _PLENTY)}),
     "account limits": _configure_accounts(AccountConfig("A", users=_USER, jetstream=_LIMITS)),
     "account tiers": _configure_accounts(
-        AccountConfig("A", users=_USER, jetstream_tiers=(("R1", _LIMITS), ("R3", _LIMITS)))
+        AccountConfig("A", users=_USER, jetstream=JetStreamLimits(), jetstream_tiers=(("R1", _LIMITS), ("R3", _LIMITS)))
     ),
     "exports": _configure_accounts(_EXPORTER, _IMPORTER),
     "domain": Settings({"domain": "hub"}),

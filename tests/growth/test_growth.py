@@ -36,6 +36,8 @@ _FORMER_FAULTS: Final = {
     ],
     Setup(("keys",)): ["publish, every key", "direct get, every key"],
     Setup(("filters", "keys"), storage="memory"): ["publish, every key with waiting pulls", "pull, many filters"],
+    Setup(("readers", "messages"), storage="memory"): ["purge, filter", "publish, burst at max_msgs"],
+    Setup(("readers", "pending"), storage="memory", retention="interest"): ["ack all, last reader"],
     Setup(("tail",), replicas=3): ["checkpoint"],
     Setup(("messages",), replicas=3): ["publish, rollup all"],
 }

@@ -8,6 +8,7 @@ removed messages by calling ``stored`` and ``removed``.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import OrderedDict
 from collections.abc import Iterator
 from itertools import takewhile
@@ -163,6 +164,17 @@ class Consumer:
         elif seq >= self.next_seq and self.wants(message.subject):
             self.num_pending -= 1
         return None
+
+    def count_removed_if_unknown(self, seqs: list[Seq]) -> bool:
+        """Do what ``removed`` does for the sorted ``seqs``, which match the filters, and return True.
+
+        If the consumer has a record of one of them, such as a pending ack, change nothing and return False.
+        """
+        for known in (self.pending.seqs(), self.deliveries, self.exhausted, self.unconfirmed, self.first):
+            if known and any(map(known.__contains__, seqs)):
+                return False
+        self.num_pending -= len(seqs) - bisect_left(seqs, self.next_seq)
+        return True
 
     def clear_backlog(self) -> None:
         """Clear the backlog of undelivered messages because the stream is empty."""

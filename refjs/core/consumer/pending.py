@@ -7,7 +7,7 @@ leaves no work for a later call. The cost does not depend on the size of the str
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from typing import Final, final
 
 from refjs.core.consumer.deadline_heap import DeadlineHeap
@@ -75,7 +75,7 @@ class PendingSet:
         """Return a view of the unacknowledged messages, in the order of their stream sequences."""
         return self._pending.items()
 
-    def seqs(self) -> Iterable[Seq]:
+    def seqs(self) -> Collection[Seq]:
         """Return a view of the unacknowledged sequences, in ascending order."""
         return self._pending.keys()
 

@@ -39,6 +39,7 @@ from refjs.core.replica.outcomes import (
     PublishOutcomes,
     Unfinished,
 )
+from refjs.core.replica.removal_notices import notify_consumers
 from refjs.core.replica.store_opening import read_old_replica_checkpoint
 from refjs.core.storage.body_store import BodyStore
 from refjs.core.storage.codec import CorruptData, Reader, Writer, digest
@@ -172,7 +173,7 @@ class Replica:
         if isinstance(entry, Publishes):
             if entry.messages and self.stream.window.has_many_expired(entry.messages[0].timestamp):
                 return Unfinished(self._forget_ids_and_apply(entry, entry.messages[0].timestamp))
-            if self._has_long_publish(entry):
+            if self._has_long_publish(entry) or len(self.consumers) > self._chunk:
                 return Unfinished(self._search_and_publish_each(entry))
             return PublishOutcomes([self._publish(message) for message in entry.messages])
         if isinstance(entry, ForConsumer):
@@ -209,8 +210,10 @@ class Replica:
     def _search_and_publish_each(self, entry: Publishes) -> Steps[GroupOutcome]:
         outcomes: list[Outcome] = []
         for message in entry.messages:
-            outcome = yield from self._search_and_publish(message)
+            outcome = (yield from self._search_and_publish(message)) if message.header_size else self._publish(message)
             outcomes.append(outcome)
+            if len(self.consumers) > self._chunk:
+                yield retention.estimate_work(self._interest.match(message.subject))
         return PublishOutcomes(outcomes)
 
     def _apply_uncommon_entry(self, entry: RareEntry) -> Steps[GroupOutcome]:
@@ -411,11 +414,10 @@ class Replica:
     def _notify_consumers_of_removals(self, removed: list[StoredMessage], *, purged: bool = False) -> None:
         if self.removals is not None:
             self.removals += removed
-        for message in removed if self.consumers else ():
-            for consumer in self._find_removal_affected_consumers(message.subject):
-                delivery = consumer.removed(message, self.stream.timestamp, purged=purged)
-                if delivery is not None:  # A None delivery causes no advisory (CON-PRG-004).
-                    self.terminated.append((consumer.name, delivery if consumer.wants(message.subject) else None))
+        if self.consumers:
+            self.terminated += notify_consumers(
+                removed, self.consumers_for_subject, self.strayed.values(), self.stream.timestamp, purged=purged
+            )
 
     def _notify_consumers_of_markers(self, markers: list[Stored]) -> Steps[None]:
         """Notify the consumers of new delete markers, including those that a limit has already removed.
@@ -525,11 +527,6 @@ class Replica:
             self.positions = Positions()
         self.revision = entry.revision
         return (yield from self._apply_stream_config(Configure(entry.config, entry.timestamp, rules=entry.rules)))
-
-    def _find_removal_affected_consumers(self, subject: Subject) -> list[Consumer]:
-        """Return the consumers that can be affected by the removal of a message on ``subject``."""
-        strayed = [consumer for consumer in self.strayed.values() if not consumer.wants(subject)]
-        return [*self.consumers_for_subject(subject), *strayed]
 
     def _apply_stream_config(self, entry: Configure) -> Steps[Outcome]:
         before = self.stream.config.retention

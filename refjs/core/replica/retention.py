@@ -14,7 +14,7 @@ from refjs.core.stream.incremental import walk_messages
 from refjs.core.stream.stream import Stream
 from refjs.core.types.config import Retention
 from refjs.core.types.message import StoredMessage
-from refjs.core.types.steps import Steps, split_into_chunks
+from refjs.core.types.steps import Steps
 from refjs.core.types.units import Seq, Subject
 
 type Interested = "Callable[[Subject], tuple[Consumer, ...]]"
@@ -24,7 +24,7 @@ type Interested = "Callable[[Subject], tuple[Consumer, ...]]"
 def remove_acked(stream: Stream, messages: Iterable[StoredMessage], interested: Interested) -> None:
     """Remove each message in ``messages`` that no consumer still needs (STR-RET-001, STR-RET-005)."""
     for message in list(messages):
-        if not any(consumer.needs_message(message) for consumer in interested(message.subject)):
+        if not any(consumer.awaits(message.seq) for consumer in interested(message.subject)):
             stream.remove(message.seq)
 
 
@@ -48,9 +48,15 @@ def list_kept_for_consumer(stream: Stream, consumer: Consumer) -> Steps[list[Seq
 
 def remove_unless_needed(stream: Stream, seqs: list[Seq], interested: Interested) -> Steps[None]:
     """Do what ``acknowledged`` does."""
-    for chunk in split_into_chunks(seqs, stream.store.sizes.chunk):
-        acknowledged(stream, chunk, interested)
-        yield len(chunk)
+    for seq in () if stream.config.retention is Retention.LIMITS else seqs:
+        if (message := stream.store.get(seq)) is not None:
+            remove_acked(stream, [message], interested)
+        yield 1 if message is None else estimate_work(interested(message.subject))
+
+
+def estimate_work(consumers: tuple[Consumer, ...]) -> int:
+    """Return the units of work for one message, if each of ``consumers`` must count it or be asked about it."""
+    return 1 + len(consumers) // 8
 
 
 def find_unneeded_messages(stream: Stream, interested: Interested, *, unwanted: bool) -> Steps[list[Seq]]:
@@ -70,11 +76,15 @@ def find_unneeded_messages(stream: Stream, interested: Interested, *, unwanted: 
         if (consumers or unwanted) and chain.oldest_seq < delivered_end:
             candidates[chain.subject] = consumers
             start, end = min(start, chain.oldest_seq), max(end, delivered_end)
-        yield 1
+        yield estimate_work(consumers)
     found: list[Seq] = []
     for messages in walk_messages(store, start, end, lambda subject: subject in candidates):
-        found += [m.seq for m in messages if not any(consumer.awaits(m.seq) for consumer in candidates[m.subject])]
-        yield 4 + len(messages) // 2
+        for message in messages:
+            consumers = candidates[message.subject]
+            if not any(consumer.awaits(message.seq) for consumer in consumers):
+                found.append(message.seq)
+            yield estimate_work(consumers)
+        yield 4
     return found
 
 

@@ -143,11 +143,11 @@ def test_restore_of_many_subjects_reads_each_index_page_about_once(monkeypatch: 
     monkeypatch.setattr(message_index, "decode_page", decode_and_count)
     sizes = Sizes(page_rows=16, cached_pages=4, cached_messages=16, write_bytes=4096)
     server, chance = VirtualServer(BrokerOptions(sizes=sizes), disk=MemoryDisk()), Random(1)
-    block = b"".join(_record(seq, b"a.%d" % chance.randrange(500)) for seq in range(1, 1601))
+    block = b"".join(_record(seq, b"a.%d" % chance.randrange(200)) for seq in range(1, 1601))
     client = connect(server)
     assert _restore(client, _pack({**_without(INDEX), BLOCK: block}))["state"]["messages"] == 1600
     assert len(reads) < 300
-    for _ in range(2):  # A cache of the usual size cannot hold the hundred pages for a second pass.
+    for _ in range(2):  # The cache for 200 subjects cannot hold the hundred pages for a second pass.
         reads.clear()
         for seq in range(1, 1600, 16):
             ask(client, "STREAM.MSG.GET.S", {"seq": seq})

@@ -639,20 +639,33 @@ class StreamHost(ServedStream):
                 answer(outcome)
 
     def _ack_publishes_and_notify(self, index: int, outcomes: Sequence[GroupOutcome]) -> None:
-        """Send the publish acks for a log entry, and pass each stored message to ``on_message_stored``."""
+        """Send the publish acks for a log entry, and do what ``on_message_stored`` does for each message."""
         publishers = self._acks.pop_reply_subjects(index)
         is_counter = self.replica.stream.config.allow_msg_counter
+        woken: tuple[Consumer, ...] = ()
         for number, outcome in enumerate(outcomes):
             if publishers and publishers[number]:
                 self._acks.send(publishers[number], outcome, is_counter=is_counter)
             if isinstance(outcome, Stored):
-                self.on_message_stored(outcome)
+                if self.consumers:
+                    woken = self._wake_consumers(outcome.message.subject, woken)
+                self._start_timers_and_republish(outcome)
 
     def on_message_stored(self, stored: Stored) -> None:
-        message, stream = stored.message, self.replica.stream
         if self.consumers:
-            for consumer in self.replica.consumers_for_subject(message.subject):
+            self._wake_consumers(stored.message.subject, ())
+        self._start_timers_and_republish(stored)
+
+    def _wake_consumers(self, subject: bytes, woken: tuple[Consumer, ...]) -> tuple[Consumer, ...]:
+        """Wake and return the consumers of ``subject``. Consecutive messages often have the same ones, ``woken``."""
+        consumers = self.replica.consumers_for_subject(subject)
+        if consumers != woken:
+            for consumer in consumers:
                 self.engine.wake(self.consumers[consumer.name])
+        return consumers
+
+    def _start_timers_and_republish(self, stored: Stored) -> None:
+        message, stream = stored.message, self.replica.stream
         may_have_ttl = message.header_size and stream.expiry.honours_ttl
         if may_have_ttl or (stream.config.max_age and self.expiry.timer.deadline is None):
             self.expiry.schedule_next_expiry()
