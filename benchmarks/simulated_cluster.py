@@ -16,6 +16,7 @@ from refjs.core.engine.events import (
     ConnectionOpened,
     DeadlineReached,
     DiskSynced,
+    ReadingChanged,
     Received,
     Reload,
     Send,
@@ -80,7 +81,7 @@ class Member(Machine[NodeEvent]):
                 self._server.disk.sync(self._server.receiver(DiskSynced(effect.ticket)))
             case Send():
                 self._large_cluster.answers += effect.data.count(b'"seq":') + effect.data.count(b'"did_create":')
-            case Reload() | CheckPassword() | CloseConnection() | LogLine():
+            case Reload() | CheckPassword() | CloseConnection() | ReadingChanged() | LogLine():
                 pass
             case _:
                 assert_never(effect)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from refjs.conf.options import JetStreamConfig, ServerOptions
 from refjs.conf.ports import ANY_HOST
 from refjs.core.account.config import NO_LIMIT
-from refjs.core.engine.options import BrokerOptions
+from refjs.core.engine.options import BrokerOptions, FlowLimits
 from refjs.core.engine.server_quota import REQUEST_QUEUE_LIMIT, JetStreamBounds
 from refjs.core.types.units import ServerId
 from refjs.support.release_names import build_api_profile
@@ -56,8 +56,21 @@ def build_broker_options(options: ServerOptions, *, memory: int = NO_LIMIT, stor
         sync_always=not js.defers_fsync,
         profile=replace(profile, strict_json=js.strict and profile.strict_json, default_max_consumers=most),
         bounds=_build_jetstream_bounds(js, memory, storage),
+        flow=_build_flow_limits(options),
         headers=not options.no_header_support,
         security=options.security,
+    )
+
+
+def _build_flow_limits(options: ServerOptions) -> FlowLimits:
+    cluster, leafnodes, deadline = options.cluster, options.leafnodes, options.limits.write_deadline
+    return FlowLimits(
+        max_pending=options.limits.max_pending,
+        stalls_producers=not options.no_fast_producer_stall,
+        write_deadline=deadline,
+        route_write_deadline=(0 if cluster is None else cluster.write_deadline) or deadline,
+        leaf_write_deadline=(0 if leafnodes is None else leafnodes.write_deadline) or deadline,
+        imitates_release=options.imitates_release,
     )
 
 

@@ -17,6 +17,7 @@ from refjs.core.engine.server_quota import DEFAULT_BATCH_LIMITS, BatchLimits
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.units import MINUTE, SECOND, Nanos
+from refjs.support.release_names import REFJS
 
 VERSION: Final = DEFAULT.release
 """The nats-server version that refjs emulates and reports to clients."""
@@ -430,6 +431,11 @@ class ServerOptions:
     js: JetStreamConfig = field(default_factory=JetStreamConfig)
     is_private: bool = False
     """Whether the server has chosen loopback for its clients, because it has no login, no cluster and no host."""
+
+    @property
+    def imitates_release(self) -> bool:
+        """Whether the server behaves like a release of nats-server, without the guarantees of refjs."""
+        return self.release not in ("", REFJS)
 
     def addresses(self) -> Iterator[tuple[str, int]]:
         """Yield the host and port of every listener."""

@@ -1,4 +1,4 @@
-"""A client connection, which parses incoming bytes and throttles a publisher whose subscribers are slow."""
+"""A client connection, which parses incoming bytes in parts, so that other clients are served in between."""
 
 from __future__ import annotations
 
@@ -18,7 +18,6 @@ from refjs.server.connection import Host, SocketConnection
 from refjs.server.layers.transport import Transport
 
 _TAGS: Final = {ConnectionKind.CLIENT: "cid", ConnectionKind.WEBSOCKET: "wid"}
-_STALL_MILLISECONDS: Final = 2
 _PART: Final = 1 << 16
 """The maximum number of bytes to process from one client before other clients are served."""
 _PART_OF_REQUESTS: Final = 1 << 14
@@ -49,7 +48,9 @@ class ClientConnection(SocketConnection):
 
         Reading from the socket is paused until all queued chunks have been parsed.
         """
-        self._is_paused = self._is_stalled = False
+        self._is_paused = False
+        self._is_stalled = False
+        """Whether the core has paused the connection."""
         self._part = _PART
         self._unparsed = 0
         """The bytes that the parser has received since it last completed an operation."""
@@ -91,7 +92,6 @@ class ClientConnection(SocketConnection):
             self._parse_queued_or_resume_reading()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._is_stalled = True  # Set the flag permanently, because a closed socket never needs to be paused again.
         while self._ahead and not self._closing:
             self._parse_and_forward(self._ahead.popleft())
         super().connection_lost(exc)
@@ -109,10 +109,6 @@ class ClientConnection(SocketConnection):
             is_large = size >= _LARGE_OPERATION * len(operations)
             self._part = _PART_OF_LARGE if is_large else _PART_OF_REQUESTS if is_pipelined else _PART
             host.turn(Received(self._conn, operations))
-            if host.congestion.persists is not None and not self._is_stalled:
-                self._pause_until_drained(size)
-            if host.congested:
-                self._stall_producer()
             if self._closing == _OVERSIZED and len(data) > _READ_AHEAD:
                 self._enable_tcp_reset_on_close()
 
@@ -128,28 +124,12 @@ class ClientConnection(SocketConnection):
             with suppress(OSError):  # the client may have closed the connection already
                 set_option(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
 
-    def _pause_until_drained(self, size: int) -> None:
-        if self._await_drained_backlog(size, self._resume_after_drain):
-            self._is_stalled = True
+    def set_paused(self, *, is_paused: bool) -> None:
+        self._is_stalled = is_paused
+        if is_paused:
             self._pause_reading()
-
-    def _resume_after_drain(self) -> None:
-        self._is_stalled = False
-        self._parse_queued_or_resume_reading()
-
-    def _stall_producer(self) -> None:
-        """Pause reading briefly, because a subscriber cannot keep up with this client's messages."""
-        if not self._closing and not self._is_stalled:
-            self._host.stalled_clients += 1
-            self._is_stalled = True
-            self._pause_reading()
-            asyncio.get_running_loop().call_later(_STALL_MILLISECONDS / 1_000, self._end_stall)
-
-    def _end_stall(self) -> None:
-        self._is_stalled = False
-        if not self._closing:
-            self._log_debug(f"Timed out of fast producer stall ({_STALL_MILLISECONDS}ms)")
-            self._parse_queued_or_resume_reading()
+        else:  # The effects of a turn are being performed.
+            asyncio.get_running_loop().call_soon(self._parse_queued_or_resume_reading)
 
     def _pause_reading(self) -> None:
         if not self._is_paused:

@@ -55,8 +55,7 @@ class ConnectionSettings:
     def __init__(self) -> None:
         self.limits = Limits()
         self.tracer: protocol_trace.Tracer | None = None
-        self.stalls = True
-        """Whether the server throttles publishers when a subscriber has too much unsent data."""
+        self.imitates_release = False
 
 
 @final
@@ -75,7 +74,8 @@ class CurrentConfig:
         """Make ``options`` the current options, with the certificates that ``load_listener_tls`` has read for them."""
         self.options, self.tls = options, listener_tls
         clients, limits = self.clients, options.limits
-        clients.limits, clients.stalls, clients.tracer = limits, not options.no_fast_producer_stall, None
+        clients.limits, clients.tracer = limits, None
+        clients.imitates_release = options.imitates_release
         if options.trace:
             size = options.max_traced_size
             clients.tracer = protocol_trace.Tracer(self._log, shown_max=size, headers_only=options.trace_headers)

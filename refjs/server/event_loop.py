@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Final, Protocol, assert_never, final
 
 from refjs.conf.options import TlsConfig
 from refjs.core.cluster.routes.events import NodeEffect, NodeEvent, SendPeer, SyncsDone
-from refjs.core.engine.congestion import Congestion
 from refjs.core.engine.events import (
     CheckPassword,
     CloseConnection,
@@ -26,6 +25,7 @@ from refjs.core.engine.events import (
     Event,
     JetStreamSwitched,
     PasswordChecked,
+    ReadingChanged,
     Reload,
     Reloaded,
     Send,
@@ -44,7 +44,7 @@ from refjs.server.machine.clock import Clock
 from refjs.server.machine.descriptors import make_room_for_connections
 from refjs.server.machine.password_pool import PasswordPool
 from refjs.server.machine.sync_schedule import SyncSchedule
-from refjs.server.paused_publishers import PausedPublishers
+from refjs.support.write_buffers import WriteBuffers
 
 if TYPE_CHECKING:
     from refjs.core.broker.monitoring.pages import Answer
@@ -109,11 +109,10 @@ class EventLoop:
         self.settings = settings
         self.clock = clock
         self.log = log
-        self.stalled_clients = 0
-        self.congested = False
-        self.congestion = Congestion()
-        """Where the core reports a full backlog. The server replaces it with the object of its broker."""
-        self.paused_publishers = PausedPublishers()
+        self.write_buffers = WriteBuffers(self.turn, clock.now, self._call_later)
+        self.find_announced_limit: Callable[[ConnId], int] = lambda _conn: self.max_payload
+        self.has_nested_turns = False
+        """Whether the machine calls ``turn`` itself. A write buffer is then reported only after it has returned."""
         self.reload: Callable[[], Awaitable[str]] = reject_reload_without_file
         """A callback that reloads the configuration and returns an error message, or an empty string on success."""
         self._reloads: set[asyncio.Task[None]] = set()
@@ -156,11 +155,6 @@ class EventLoop:
         for conversation in list(self._connections.values()) if tls is not None and tls.pinned_certs else ():
             if conversation.tag == "cid":
                 conversation.close_if_not_pinned(tls)
-
-    def pending(self, conn: ConnId) -> int:
-        """Return the number of bytes in a connection's write buffer."""
-        conversation = self._connections.get(conn)
-        return 0 if conversation is None else conversation.pending()
 
     def monitoring_page(self, name: str, query: Mapping[str, str]) -> Answer | None:
         """Return a monitoring page.
@@ -207,7 +201,6 @@ class EventLoop:
         if self._failed:
             return
         now = self.clock.now()
-        self.congested, self.congestion.persists = False, None
         try:
             effects = step(event, now)
             for effect in effects if self.peers is None else self.peers.send_to_peers(effects):
@@ -220,6 +213,10 @@ class EventLoop:
             if self.syncs.postponed is not None:
                 self.syncs.advance()
             self._arm_timer(now)
+            if self.write_buffers.unreported and not self.has_nested_turns:
+                self.write_buffers.report_new_buffers()
+            elif self.write_buffers.unreported:
+                self._loop.call_soon(self.write_buffers.report_new_buffers)
         except Exception as error:  # noqa: BLE001 - any broker bug must stop the whole server
             self.stop_on_fatal_error(error)
 
@@ -297,12 +294,15 @@ class EventLoop:
         for conversation in list(self._connections.values()):
             conversation.close(_SHUTDOWN)
 
-    def _perform_effect(self, effect: CloseConnection | SyncDisk | CheckPassword | Reload | LogLine | SendPeer) -> None:
+    def _perform_effect(
+        self, effect: CloseConnection | ReadingChanged | SyncDisk | CheckPassword | Reload | LogLine | SendPeer
+    ) -> None:
         match effect:
             case CloseConnection():
-                conversation = self._connections.get(effect.conn)
-                if conversation is not None:
-                    conversation.close(effect.reason, effect.retry_after)
+                self._close_connection(effect)
+            case ReadingChanged():
+                if (conversation := self._connections.get(effect.conn)) is not None:
+                    conversation.set_paused(is_paused=effect.is_paused)
             case SyncDisk():
                 self.syncs.request(effect.ticket)
             case CheckPassword():
@@ -317,6 +317,13 @@ class EventLoop:
                 pass  # A message for a peer is dropped if the cluster routes are not set up yet.
             case _:
                 assert_never(effect)
+
+    def _close_connection(self, effect: CloseConnection) -> None:
+        conversation = self._connections.get(effect.conn)
+        if effect.slow_consumer and (slow := conversation or self.write_buffers.watched.get(effect.conn)) is not None:
+            slow.abort_as_slow_consumer(effect.reason, effect.slow_consumer)
+        elif conversation is not None:
+            conversation.close(effect.reason, effect.retry_after)
 
     def _start_password_check(self, asked: CheckPassword) -> None:
         """Verify a password in a worker thread, because bcrypt would block the event loop for about 0.1 s."""
@@ -343,6 +350,9 @@ class EventLoop:
         else:
             for ticket in tickets:
                 self.turn(DiskSynced(ticket))
+
+    def _call_later(self, delay: Nanos, action: Callable[[], None]) -> None:
+        self._loop.call_later(delay / SECOND, action)
 
     def _arm_timer(self, now: Nanos) -> None:
         """Set the event loop timer to the broker's next deadline.

@@ -31,7 +31,7 @@ from refjs.core.storage.cipher import Keyring, NoKeys, WrongKey
 from refjs.core.storage.disk import DiskError, Unreadable
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.log_line import Level
-from refjs.core.types.units import ConnId, Nanos
+from refjs.core.types.units import Nanos
 from refjs.server.current_config import CurrentConfig, load_listener_tls
 from refjs.server.default_store import find_jetstream_dir
 from refjs.server.event_loop import EventLoop, Machine, reject_reload_without_file
@@ -52,7 +52,7 @@ from refjs.server.server_id import RandomIdentity
 from refjs.server.unreadable_metadata import retry_while_metadata_unreadable
 from refjs.server.websocket_listener import websocket_auth_config
 from refjs.support.core_build import CORE
-from refjs.support.release_names import REFJS, build_api_profile
+from refjs.support.release_names import build_api_profile
 lazy from refjs.server import operators
 lazy from refjs.server.machine import encryption
 
@@ -132,7 +132,7 @@ class Server:
         self._started = (harness or self._clock).now()
         self._capacity = measure_default_limits(find_jetstream_dir(options.store_dir))
         facts = config_for_monitoring(options, self._capacity, started=self._started, loaded=self._started)
-        self._gauges = Gauges(facts, self._pending_bytes, self._stalled_client_count)
+        self._gauges = Gauges(facts)
         self._node: EventLoop | None = None
         self._weakened: WeakenedCore | None = None
         self._given: BrokerOptions
@@ -179,10 +179,10 @@ class Server:
         )
         self._node.cluster, self._node.peers = member, self._routes
         self._node.step_cluster = None if self._weakened is None else self._weakened.step_cluster
-        if self._harness is None:
-            self._node.congestion = self.broker.engine.router.congestion
-            if member is None:
-                self._node.syncs.is_awaited = self.broker.engine.router.fsyncs.is_fsync_awaited
+        self._node.find_announced_limit = lambda conn: self.broker.find_max_payload(conn)  # noqa: PLW0108 - a test server replaces it
+        self._node.has_nested_turns = self._harness is not None
+        if self._harness is None and member is None:
+            self._node.syncs.is_awaited = self.broker.engine.router.fsyncs.is_fsync_awaited
         self._node.reload, self._node.met = self._reread_config, self.met
         self._update_monitor_info(loaded=self._started)
         self._gauges.closed_listeners = self._listeners.names()
@@ -355,12 +355,6 @@ class Server:
         self._gauges.set_reported_config(
             config_for_monitoring(self.options, self._capacity, started=self._started, loaded=loaded, ports=ports)
         )
-
-    def _pending_bytes(self, conn: ConnId) -> int:
-        return 0 if self._node is None else self._node.pending(conn)
-
-    def _stalled_client_count(self) -> int:
-        return 0 if self._node is None else self._node.stalled_clients
 
     def _log_startup(self) -> None:
         self.log.write_info("Starting nats-server")
@@ -535,7 +529,7 @@ class Server:
             from refjs.core.cluster.node import Node
 
             cluster = build_cluster_options(self.options, self.name)
-            if self._imitates_release:
+            if self.options.imitates_release:
                 from refjs.server.imitation import build_weakening
 
                 build_weakening(seed).adjust_options(cluster)
@@ -557,13 +551,9 @@ class Server:
         self.broker = member.broker
         return self._imitate_release(member, seed), member
 
-    @property
-    def _imitates_release(self) -> bool:
-        return self.options.release not in ("", REFJS)
-
     def _imitate_release(self, core: Broker | Node, seed: int) -> Machine:
         """Return the core itself, or the core without the guarantees of refjs if the options name a release."""
-        if not self._imitates_release:
+        if not self.options.imitates_release:
             return core
         from refjs.server.imitation import WeakenedCore, build_weakening
 

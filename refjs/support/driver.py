@@ -13,6 +13,7 @@ from refjs.core.engine.events import (
     DiskSynced,
     Effect,
     Event,
+    ReadingChanged,
     Received,
     Reload,
     Send,
@@ -145,7 +146,9 @@ class Driver[B: Steps, C]:
         del self.clients[conn], self._parsers[conn]
         return [ConnectionClosed(conn)]
 
-    def _perform_effect(self, effect: CloseConnection | SyncDisk | LogLine | Reload | CheckPassword) -> list[Event]:
+    def _perform_effect(
+        self, effect: CloseConnection | ReadingChanged | SyncDisk | LogLine | Reload | CheckPassword
+    ) -> list[Event]:
         match effect:
             case CloseConnection():
                 if effect.conn in self.clients:
@@ -155,6 +158,8 @@ class Driver[B: Steps, C]:
                 return [self._sync_disk(effect.ticket)]
             case LogLine():
                 self.log.append(effect)
+            case ReadingChanged():
+                pass  # The caller decides what the broker receives.
             case Reload():
                 pass  # An in-memory broker has no configuration file to reload.
             case CheckPassword():

@@ -26,6 +26,7 @@ from refjs.core.engine.events import (
     CloseConnection,
     DeadlineReached,
     DiskSynced,
+    ReadingChanged,
     Send,
     Stopping,
     SyncDisk,
@@ -194,6 +195,7 @@ class Member(Machine[MemberEvent]):
         if self.node.broker.engine.paused:
             for cue in list_long_work_cues(self.node.broker):
                 self.server.emit_cue(cue)
+        self.port.finish_turn()
 
     def _step_node(self, event: NodeEvent) -> None:
         self.step(event, self.server.now())
@@ -226,6 +228,8 @@ class Member(Machine[MemberEvent]):
                 self.server.disk.sync(observer.wrap_sync_callback(self.server.name, done))
             elif isinstance(local, CloseConnection):
                 self.port.close_connection(local.conn)
+            elif isinstance(local, ReadingChanged):
+                self.port.change_reading(local)
             else:
                 assert not isinstance(local, CheckPassword), "simulated servers must check passwords synchronously"
 

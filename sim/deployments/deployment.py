@@ -4,18 +4,20 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Final, final
 
 from refjs.core.broker.broker import Broker
-from refjs.core.engine.events import ConnectionClosed, ConnectionOpened, Received
+from refjs.core.engine.events import ConnectionClosed, ConnectionOpened, ReadingChanged, Received
 from refjs.core.types.units import SECOND, ConnId
 from refjs.core.wire.parser import Parser
 from sim.clients.application import Application
 from sim.clients.session import Caller
 from sim.clients.workload import Workload
 from sim.deployments import final_state
-from sim.deployments.leaf_port import LeafPort, Listening
+from sim.deployments.leaf_port import LeafPort
 from sim.deployments.monitor import Monitor
+from sim.deployments.socket_reports import Listening, SocketReports, WrittenSocket
 from sim.faults.targets import Host
 from sim.histories.history import History
 from sim.histories.records import Copies, Mark
@@ -43,6 +45,11 @@ class Port:
         self._numbers: dict[TcpConnection, ConnId] = {}
         self._parsers: dict[ConnId, Parser] = {}
         self._last = 0
+        self._unread: dict[ConnId, list[bytes]] = {}
+        """The data that has arrived on each paused connection."""
+        self._resumed: list[ConnId] = []
+        self.reports: SocketReports | None = None
+        """The server's write buffers, if the network's sockets are bounded."""
         self.without_power = False
         self.leaves: LeafPort | None = None
         """The server's leaf node connections, if the deployment has leaf nodes."""
@@ -56,10 +63,11 @@ class Port:
     def add_leaf_port(self, world: World, network: Network) -> LeafPort:
         """Let the server have leaf node connections."""
         rng = world.stream(f"leaf port {self._server.name}")
-        self.leaves = LeafPort(world, network, self._server, rng, self._number_connection)
+        self.leaves = LeafPort(world, network, self._server, rng, self.number_connection)
         return self.leaves
 
-    def _number_connection(self) -> ConnId:
+    def number_connection(self) -> ConnId:
+        """Return an ID that no other connection of the server has."""
         self._last += 1
         return ConnId(self._last)
 
@@ -70,24 +78,53 @@ class Port:
         """
         if self._server.life is ProcessState.DOWN:
             return False
-        number = self._number_connection()
+        number = self.number_connection()
         self._connections[number] = connection
         self._numbers[connection] = number
         self._parsers[number] = Parser()
+        if connection.upstream is not None and connection.downstream is not None and self.reports is not None:
+            connection.upstream.is_read = partial(self._is_reading, number)
+            self.reports.add(WrittenSocket(number, connection.downstream, partial(self.close_connection, number)))
         self._server.receive(ConnectionOpened(number, "10.0.0.1", 10_000 + self._last))
         return True
+
+    def _is_reading(self, number: ConnId) -> bool:
+        return self._server.life is not ProcessState.PAUSED and number not in self._unread
 
     def received(self, connection: TcpConnection, data: bytes) -> None:
         """Parse the received data, and deliver the protocol operations to the server."""
         number = self._numbers[connection]
-        operations = self._parsers[number].feed(data)
-        if operations:
+        if number in self._unread:
+            self._unread[number].append(data)
+        elif operations := self._parsers[number].feed(data):
             self._server.receive(Received(number, operations))
+
+    def change_reading(self, effect: ReadingChanged) -> None:
+        """Stop reading from a connection, or read from it again after ``finish_turn``."""
+        if effect.conn not in self._connections:
+            if self.leaves is not None:
+                self.leaves.set_paused(effect.conn, is_paused=effect.is_paused)
+        elif effect.is_paused:
+            self._unread.setdefault(effect.conn, [])
+        else:
+            self._resumed.append(effect.conn)
+
+    def finish_turn(self) -> None:
+        """Deliver the events that the effects of a turn have caused."""
+        if self.reports is not None:
+            self.reports.report_new_buffers()
+        while self._resumed:
+            self._read_unread(self._resumed.pop(0))
+
+    def _read_unread(self, number: ConnId) -> None:
+        if data := b"".join(self._unread.pop(number, [])):
+            self.received(self._connections[number], data)
 
     def on_client_close(self, connection: TcpConnection) -> None:
         """Notify the server that the client closed the connection."""
-        number = self._remove_connection(connection)
-        self._server.receive(ConnectionClosed(number))
+        self._read_unread(self._numbers[connection])
+        if connection in self._numbers:
+            self._server.receive(ConnectionClosed(self._remove_connection(connection)))
 
     def has_power(self) -> bool:
         """Return whether the server's machine has power."""
@@ -113,6 +150,8 @@ class Port:
 
     def drop_all_connections(self, *, power: bool) -> None:
         """Drop all client connections. If ``power`` is true, the power has failed, so clients are not notified."""
+        if self.reports is not None:
+            self.reports.lose_buffers()
         for connection in list(self._numbers):
             self._remove_connection(connection)
             if power:
@@ -127,6 +166,9 @@ class Port:
         number = self._numbers.pop(connection)
         del self._connections[number]
         del self._parsers[number]
+        self._unread.pop(number, None)
+        if self.reports is not None:
+            self.reports.remove(number)
         return number
 
 

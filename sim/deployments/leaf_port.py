@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import Final, Protocol, final
+from typing import Final, final
 
-from refjs.core.engine.events import ConnectionClosed, Event, HubReached, LeafOpened, LeafReceived
+from refjs.core.engine.events import ConnectionClosed, HubReached, LeafOpened, LeafReceived
 from refjs.core.engine.leaf_options import LeafRemoteOptions
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import SECOND, ConnId, Nanos
-from refjs.core.wire.leaf import InfoGiven, LeafParser
+from refjs.core.wire.leaf import HUB_PAYLOAD_MAX, InfoGiven, LeafParser
 from refjs.core.wire.leaf_info import parse_info
+from sim.deployments.socket_reports import Listening, SocketReports, WrittenSocket
 from sim.world.network import Network
 from sim.world.server import ProcessState
 from sim.world.tcp import TcpConnection
@@ -19,25 +20,6 @@ from sim.world.world import World
 
 PORT: Final = 7422
 _GREETING_TIMEOUT: Final[Nanos] = SECOND
-
-
-class Listening(Protocol):
-    """The server process that listens on a port."""
-
-    @property
-    def name(self) -> str:
-        """The server's name."""
-
-    @property
-    def life(self) -> ProcessState:
-        """Whether the process is running, paused or down."""
-
-    @property
-    def generation(self) -> int:
-        """A number that changes whenever the process ends."""
-
-    def receive(self, event: Event, /) -> None:
-        """Deliver a connection event to the process."""
 
 
 @final
@@ -54,8 +36,10 @@ class LeafPort:
         self.hubs: list[LeafPort] = []
         self.reconnect: Nanos = SECOND
         """The setting ``reconnect``: the time between two attempts, before a random delay of up to the same time."""
+        self.max_payload = LeafParser().max_payload
         self.hub_connections = 0
         """The number of connections that this server has opened to a hub."""
+        self.reports: SocketReports | None = None
         self._world = world
         self._network = network
         self._rng = rng
@@ -83,6 +67,11 @@ class LeafPort:
         if conn in self._links:
             self._links[conn].write(data)
 
+    def set_paused(self, conn: ConnId, *, is_paused: bool) -> None:
+        """Stop reading from a connection, or read from it again."""
+        if conn in self._links:
+            self._links[conn].is_paused = is_paused
+
     def close_connection(self, conn: ConnId, retry_after: Nanos = 0) -> None:
         """Close a connection at the server's request."""
         if conn in self._links:
@@ -93,7 +82,7 @@ class LeafPort:
         if self.host.life is ProcessState.DOWN:
             return False
         end = self._inbound[connection] = self._add_link(is_inbound=True)
-        end.connection = connection
+        self._connect_link(end, connection)
         self.host.receive(LeafOpened(end.conn, connection.client, 1))
         return True
 
@@ -124,8 +113,16 @@ class LeafPort:
             return
         hub, end = self.hubs[self._rng.below(len(self.hubs))], self._add_link(is_inbound=False)
         self.hub_connections += 1
-        end.connection = TcpConnection(self._network, end, hub, self.host.name, hub.host.name)
+        self._connect_link(end, TcpConnection(self._network, end, hub, self.host.name, hub.host.name))
         self._world.after(_GREETING_TIMEOUT, partial(self._close_if_no_greeting, end))
+
+    def _connect_link(self, end: _LinkEnd, connection: TcpConnection) -> None:
+        end.connection, read, written = connection, connection.downstream, connection.upstream
+        if end.is_inbound:
+            read, written = written, read
+        if read is not None and written is not None and self.reports is not None:
+            read.is_read = lambda: self.host.life is not ProcessState.PAUSED and not end.is_paused
+            self.reports.add(WrittenSocket(end.conn, written, partial(self.close_connection, end.conn)))
 
     def _close_if_no_greeting(self, end: _LinkEnd) -> None:
         if end.awaits_greeting:
@@ -138,6 +135,9 @@ class LeafPort:
 
     def _remove_link_and_redial(self, end: _LinkEnd, retry_after: Nanos) -> _LinkEnd:
         del self._links[end.conn]
+        end.is_paused = False
+        if self.reports is not None:
+            self.reports.remove(end.conn)
         if end.is_inbound and end.connection is not None:
             del self._inbound[end.connection]
         else:
@@ -152,10 +152,11 @@ class _LinkEnd:
     def __init__(self, port: LeafPort, conn: ConnId, *, is_inbound: bool) -> None:
         self.conn = conn
         self.is_inbound = is_inbound
+        self.is_paused = False
         self.awaits_greeting = not is_inbound
         self.connection: TcpConnection | None = None
         self._port = port
-        self._parser = LeafParser()
+        self._parser = LeafParser(port.max_payload if is_inbound else HUB_PAYLOAD_MAX)
 
     def on_connected(self, _connection: TcpConnection) -> None:
         """Do nothing, because the hub speaks first."""

@@ -26,11 +26,13 @@ from refjs.core.cluster.routes.table import (
 )
 from refjs.core.engine.events import Effect
 from refjs.core.types.rng import Rng
-from refjs.core.types.units import SECOND, Nanos, ServerId
+from refjs.core.types.units import SECOND, ConnId, Nanos, ServerId
+from sim.deployments.socket_reports import SocketReports, WrittenSocket
 from sim.world.capture import Capture
 from sim.world.message_text import label_peer_message
 from sim.world.network import Deliver, Network
-from sim.world.server import Server
+from sim.world.server import ProcessState, Server
+from sim.world.sockets import open_socket, send_end
 from sim.world.world import World
 
 _GREETING_TIMEOUT: Final = 2 * HANDSHAKE_TIMEOUT
@@ -61,6 +63,9 @@ class RoutePort:
         self.network = network
         self.ports = ports
         self.capture: Capture | None = None
+        self.reports: SocketReports | None = None
+        self.opened = 0
+        """The number of routes that have become active on this machine."""
         self.routes: Routes | None = None
         """The routes of the running process, if there is one."""
         self.is_silent = False
@@ -89,6 +94,10 @@ class _Route:
         self._port = port
         self._pipe = port.network.pipe(port.server.name, peer)
         self._parser = frames.RouteParser()
+        self.conn = ConnId(0)
+        self.socket = open_socket(port.network, self._pipe)
+        if self.socket is not None:
+            self.socket.is_read = lambda: port.ports[peer].server.life is not ProcessState.PAUSED
 
     @property
     def is_closing(self) -> bool:
@@ -107,6 +116,9 @@ class _Route:
 
     def send(self, data: bytes, effects: Sequence[NodeEffect] = ()) -> None:
         """Write to the connection. The messages for the peer among ``effects`` are shown in diagrams."""
+        if self.socket is not None:
+            self.socket.write(data, self.other.receive)
+            return
         deliver: Deliver = partial(self.other.receive, data)
         capture = self._port.capture
         for each in () if capture is None else effects:
@@ -135,8 +147,10 @@ class _Route:
         if self.owner is not None:
             del self.owner.connections[self]
             self.owner = None
+            if self._port.reports is not None:
+                self._port.reports.remove(self.conn)
             if notifies:
-                self._pipe.send(self.other.report_close)
+                send_end(self._pipe, self.socket, self.other.report_close)
             else:
                 self._pipe.break_off()
 
@@ -275,6 +289,11 @@ class Routes:
             self.close_route(known)
         if route.peer in self._configured:
             self._configured[route.peer] = theirs
+        self._port.opened += 1
+        route.conn = ConnId(-self._port.opened)  # The IDs of clients are positive.
+        if self._port.reports is not None and route.socket is not None:
+            close = partial(self._call_later, 0, partial(self.close_route, route))
+            self._port.reports.add(WrittenSocket(route.conn, route.socket, close, route.peer))
         self._step(PeerFound(ServerId(route.peer), theirs.capabilities))
         route.send(frames.encode_hello_update(self._table.hello))
         self._advance_bootstrap()

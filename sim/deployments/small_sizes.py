@@ -24,6 +24,7 @@ _SMALL: Final[Mapping[SizeGroup, Mapping[str, int]]] = {
         "inline_snapshot_bytes": 600,
     },
     SizeGroup.BLOCKS: {"disk_block_bytes": 128, "compressed_block_bytes": 256, "write_bytes": 400},
+    SizeGroup.TURNS: {"backlog_bytes": 2_048},
     SizeGroup.STEPS: {"chunk": 2, "sorted_at_once": 4, "moved_messages": 3, "snapshot_steps": 2, "delivery_run": 1},
 }
 

@@ -19,6 +19,7 @@ from refjs.core.engine.events import (
     DiskSynced,
     Effect,
     Event,
+    ReadingChanged,
     Received,
     Reload,
     Send,
@@ -103,6 +104,7 @@ class _Machine(Machine[Event]):
         if self.broker.engine.paused:
             for cue in list_long_work_cues(self.broker):
                 self._server.emit_cue(cue)
+        self.port.finish_turn()
 
     def _audit_step(self, broker: Broker, event: Event, effects: list[Effect]) -> None:
         disk = self._server.disk
@@ -171,6 +173,8 @@ class _Machine(Machine[Event]):
                 self._server.disk.sync(self._server.receiver(DiskSynced(effect.ticket)))
             case CloseConnection():
                 self.port.close_connection(effect.conn)
+            case ReadingChanged():
+                self.port.change_reading(effect)
             case Reload() | CheckPassword():
                 raise AssertionError("a simulated server must not request a reload or an asynchronous password check")
             case LogLine():

@@ -15,6 +15,7 @@ from refjs.core.types.units import MINUTE, SECOND, Nanos, Seq
 from refjs.observation.records import AppEvent as AppEvent  # noqa: PLC0414 - a public name of this module
 from refjs.observation.records import AppRan as AppRan  # noqa: PLC0414
 from sim.histories.file_change import FileChange
+from sim.histories.scenario_checks import CrossingsChecked, FlowChecked
 
 CONNECTION_BROKE: Final = "the connection broke"
 """The error text for an operation whose response may have been lost because the connection broke."""
@@ -729,15 +730,6 @@ class LeaksChecked(msgspec.Struct, frozen=True, tag="stocked", omit_defaults=Tru
 
 
 @final
-class CrossingsChecked(msgspec.Struct, frozen=True, tag="crossings", omit_defaults=True):
-    """The number of deliveries that crossed a leaf node connection, and the violations found among all deliveries."""
-
-    at: Nanos
-    deliveries: int
-    violations: tuple[str, ...] = ()
-
-
-@final
 class Failed(msgspec.Struct, frozen=True, tag="failed", omit_defaults=True):
     """A run could not complete its work.
 
@@ -794,6 +786,7 @@ Record = (
     | Listed
     | Position
     | CrossingsChecked
+    | FlowChecked
     | AppRan
     | Failed
     | Ended

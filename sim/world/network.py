@@ -100,12 +100,15 @@ class Network:
         "carried",
         "counts_bytes",
         "lost",
+        "socket_bytes",
     )
 
     def __init__(self, world: World, topology: Graph, weather: Weather) -> None:
         self.weather = weather
         self.carried = 0
         self.lost = 0
+        self.socket_bytes = 0
+        """The bytes that the kernels hold for each direction of a new connection, or 0 for no limit."""
         self._world = world
         self._batched_rng = BatchedRng(world.stream("network"))
         queues: dict[str, _Queue] = {}
@@ -183,6 +186,11 @@ class Network:
 
     def _hold_packet(self, link: Link, deliver: Deliver, size: int) -> None:
         link.held.append(lambda: self._schedule_delivery(link, deliver, size))
+
+    @property
+    def world(self) -> World:
+        """The simulation that the network belongs to."""
+        return self._world
 
     def pipe(self, source: str, target: str) -> Pipe:
         """Open one direction of a TCP connection."""

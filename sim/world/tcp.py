@@ -13,6 +13,7 @@ from typing import Protocol, final
 from sim.world.capture import Capture
 from sim.world.message_text import label_client_data
 from sim.world.network import Deliver, Network
+from sim.world.sockets import open_socket, send_end
 
 
 class Caller(Protocol):
@@ -48,7 +49,10 @@ class Listener(Protocol):
 class TcpConnection:
     """A simulated TCP connection. The client and the server each send and close independently."""
 
-    __slots__ = ("_caller", "_down", "_listener", "_up", "accepted", "capture", "client", "dead", "over", "server")
+    __slots__ = (
+        "_caller", "_down", "_listener", "_up", "accepted", "capture", "client", "dead", "downstream", "over", "server",
+        "upstream",
+    )  # fmt: skip
 
     def __init__(self, network: Network, caller: Caller, listener: Listener, client: str, server: str) -> None:
         self.capture: Capture | None = None
@@ -61,13 +65,16 @@ class TcpConnection:
         self._listener = listener
         self._up = network.pipe(client, server)
         self._down = network.pipe(server, client)
+        self.upstream, self.downstream = open_socket(network, self._up), open_socket(network, self._down)
         self._up.send(self._on_connect_request)
 
     # -- client side
 
     def send(self, data: bytes) -> None:
         """Send ``data`` to the server."""
-        if not self.over:
+        if not self.over and self.upstream is not None:
+            self.upstream.write(data, self._deliver_to_server)
+        elif not self.over:
             deliver: Deliver = partial(self._deliver_to_server, data)
             if self.capture is not None:
                 deliver = self.capture.follow(self.client, self.server, label_client_data(data), deliver)
@@ -78,13 +85,15 @@ class TcpConnection:
         if not self.over:
             self.over = True
             self._down.break_off()
-            self._up.send(self._on_client_close)
+            send_end(self._up, self.upstream, self._on_client_close)
 
     # -- server side
 
     def send_to_client(self, data: bytes) -> None:
         """Send ``data`` to the client."""
-        if not self.dead:
+        if not self.dead and self.downstream is not None:
+            self.downstream.write(data, self._deliver_to_client)
+        elif not self.dead:
             deliver: Deliver = partial(self._deliver_to_client, data)
             if self.capture is not None:
                 deliver = self.capture.follow(self.server, self.client, label_client_data(data), deliver)
@@ -94,7 +103,7 @@ class TcpConnection:
         """Close the connection from the server's side, after the data already sent has been delivered."""
         if not self.dead:
             self.dead = True
-            self._down.send(self._notify_disconnected)
+            send_end(self._down, self.downstream, self._notify_disconnected)
 
     def drop_silently(self) -> None:
         """Drop the server's side without notifying the client. Data that was already sent still arrives."""

@@ -25,7 +25,7 @@ def page(name: str, query: Mapping[str, str]) -> Answer | None:
 
 def monitor(base_path: str = "") -> tuple[Monitor, Gauges]:
     """Return a monitor that serves ``page``, and its gauges."""
-    gauges = Gauges(ServerFacts(), lambda _: 0, lambda: 0)
+    gauges = Gauges(ServerFacts())
     return Monitor(page, gauges, base_path), gauges
 
 

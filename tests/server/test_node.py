@@ -10,7 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from refjs.conf.options import Limits
 from refjs.core.broker.monitoring.pages import Answer
 from refjs.core.engine.events import (
     CloseConnection,
@@ -21,6 +20,7 @@ from refjs.core.engine.events import (
     DiskSynced,
     Effect,
     Event,
+    OutputChanged,
     Received,
     Send,
     SyncDisk,
@@ -65,8 +65,10 @@ class Scripted:
                     effects.append(Send(event.conn, b"PONG\r\n"))
                 case Violation():
                     effects.append(CloseConnection(event.conn, "Protocol Violation"))
-                case Publish(subject=b"flood"):
-                    effects += [Send(event.conn, bytes(MEGABYTE))] * 100
+                case Publish(subject=b"slow"):
+                    effects.append(
+                        CloseConnection(event.conn, "Slow Consumer (Pending Bytes)", slow_consumer="too much")
+                    )
                 case Publish(subject=b"splash"):
                     effects += [Send(event.conn, bytes(MEGABYTE))] * 50
                 case Publish(subject=b"later"):
@@ -219,32 +221,35 @@ def test_the_broker_is_woken_at_its_deadline(tmp_path: Path) -> None:
     assert rang >= deadline
 
 
-def test_slow_consumer_is_closed_at_max_pending(tmp_path: Path) -> None:
-    """A connection with more than 64 MiB pending is closed as a slow consumer. Other connections are served."""
+def test_write_buffer_is_reported_before_the_next_turn_and_until_it_is_empty(tmp_path: Path) -> None:
+    """The reports count what the client has read. The driver itself closes nothing."""
+
+    async def scenario(harness: Harness) -> None:
+        reader, writer = await harness.connect()
+        writer.write(b"PUB splash 0\r\n\r\n")
+        await reader.readexactly(50 * MEGABYTE)
+        await harness.broker.until(lambda: getattr(harness.broker.events[-1], "unwritten", -1) == 0)
+        writer.close()
+
+    events = play(tmp_path, scenario).broker.events
+    reports = [each for each in events if isinstance(each, OutputChanged)]
+    assert events[2] is reports[0]
+    assert reports[0].unwritten > 10 * MEGABYTE < reports[-1].written
+
+
+def test_slow_consumer_is_closed_without_a_flush(tmp_path: Path) -> None:
+    """The driver logs the core's text. Other connections are served."""
 
     async def scenario(harness: Harness) -> None:
         healthy, slow = await harness.connect(), await harness.connect()
-        slow[1].write(b"PUB flood 0\r\n\r\n")
+        slow[1].write(b"PUB splash 0\r\n\r\nPUB slow 0\r\n\r\n")
         await harness.broker.until(lambda: ConnectionClosed in map(type, harness.broker.events))
         await harness.ping(*healthy)
         assert ConnectionClosed(ConnId(2), "Slow Consumer (Pending Bytes)") in harness.broker.events
         healthy[1].close()
         slow[1].close()
 
-    assert "Slow Consumer (Pending Bytes)" in play(tmp_path, scenario).log_path.read_text()
-
-
-def test_slow_consumer_is_closed_at_the_write_deadline(tmp_path: Path) -> None:
-    """A connection that reads none of its pending data within the write deadline is closed as a slow consumer."""
-
-    async def scenario(harness: Harness) -> None:
-        harness.node.settings.limits = Limits(write_deadline=50 * MILLISECOND)
-        _, writer = await harness.connect()
-        writer.write(b"PUB splash 0\r\n\r\n")
-        await harness.broker.until(lambda: ConnectionClosed in map(type, harness.broker.events))
-        writer.close()
-
-    assert "Slow Consumer (Write Deadline)" in play(tmp_path, scenario).log_path.read_text()
+    assert "Slow Consumer Detected: too much" in play(tmp_path, scenario).log_path.read_text()
 
 
 def synced(events: list[Event]) -> list[int]:

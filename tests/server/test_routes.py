@@ -1,9 +1,9 @@
-"""Which incoming route connections are accepted as reachable servers, and when a route pauses publishers."""
+"""Which incoming route connections are accepted as reachable servers."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -15,15 +15,12 @@ from refjs.conf.options import ClusterConfig, ServerOptions
 from refjs.core.cluster import node as cluster
 from refjs.core.cluster.options import ClusterOptions
 from refjs.core.cluster.routes import frames
-from refjs.core.cluster.routes.events import SendPeer
 from refjs.core.cluster.routes.frames import MessageBatch, Operation, RouteParser
 from refjs.core.cluster.routes.hello import Hello
 from refjs.core.cluster.routes.messages import InterestHeartbeat, InterestRequest
 from refjs.core.engine.options import BrokerOptions
-from refjs.core.engine.router import RouteTo
 from refjs.core.storage.memory import MemoryDisk
-from refjs.core.types.message import Message
-from refjs.core.types.units import MILLISECOND, ServerId
+from refjs.core.types.units import ServerId
 from refjs.server.current_config import CurrentConfig, ListenerTls
 from refjs.server.event_loop import EventLoop
 from refjs.server.links.route_connection import AcceptedRoute
@@ -222,71 +219,3 @@ def test_route_without_a_handshake_is_closed_after_five_seconds(tmp_path: Path) 
     with asyncio.Runner(loop_factory=HurriedLoop) as runner:
         runner.run(scenario())
     log.close()
-
-
-class FloodedRoute:
-    """A route to a peer whose kernel accepts everything, and which answers only the PINGs that a test lets it read."""
-
-    def __init__(self, routes: Routes) -> None:
-        self._routes, self.route, self.wire = routes, AcceptedRoute(routes), Wire()
-        self.route.connection_made(self.wire)  # type: ignore[arg-type] # Wire has the methods that are used.
-        self.route.data_received(frames.encode_connect_line(Hello("IDB", "b", "C")))
-        self._parser = RouteParser()
-
-    def forward(self, mebibytes: int) -> Callable[[], bool] | None:
-        """Forward messages of 1 MiB. Return what the publisher of the last one must wait for, if anything."""
-        peer = ServerId("b")
-        for _ in range(mebibytes):
-            self._routes.congestion.persists = None
-            self._routes.send_to_peers([SendPeer(peer, RouteTo(peer, "$G", Message(b"S", b"", 0, bytes(1 << 20)), []))])
-        return self._routes.congestion.persists
-
-    def read(self, mebibytes: int) -> None:
-        """Let the peer read further, and answer the PINGs in that part."""
-        part, self.wire.written = self.wire.written[: mebibytes << 20], self.wire.written[mebibytes << 20 :]
-        pings = sum(isinstance(each, frames.RoutePing) for each in self._parser.feed(part))
-        self.route.data_received(frames.PONG * pings)
-
-
-@pytest.mark.req("STR-PUB-010")
-def test_publisher_is_paused_until_the_peer_has_read_its_messages(tmp_path: Path) -> None:
-    """An empty write buffer proves nothing, because the kernels can hold more than a leader's whole backlog."""
-
-    async def scenario() -> None:
-        async with _open(log, CONFIG) as routes:
-            link = FloodedRoute(routes)
-            assert link.forward(3) is None
-            must_wait = link.forward(2)
-            assert must_wait is not None
-            link.read(2)
-            assert must_wait()
-            link.forward(10)  # Later publishers must not keep the first one waiting.
-            link.read(3)
-            assert not must_wait()
-            link.read(11)
-            link.route.data_received(frames.PONG)  # This one answers no PING.
-            assert link.forward(3) is None
-            assert link.forward(2) is not None
-
-    log = Log(str(tmp_path / "log"))
-    asyncio.run(scenario())
-    log.close()
-
-
-@pytest.mark.req("STR-PUB-010")
-def test_peer_that_reads_nothing_holds_up_publishers_only_until_the_write_deadline(tmp_path: Path) -> None:
-    """The route is closed as a slow consumer, although its write buffer is empty."""
-
-    async def scenario() -> None:
-        current = CurrentConfig(ServerOptions(cluster=replace(CONFIG, write_deadline=MILLISECOND)), log)
-        async with _open(log, CONFIG, current) as routes:
-            link = FloodedRoute(routes)
-            must_wait = link.forward(9)
-            assert must_wait is not None
-            await asyncio.sleep(0.01)
-            assert (link.route.is_closing, must_wait(), link.forward(9)) == (True, False, None)
-
-    log = Log(str(tmp_path / "log"))
-    asyncio.run(scenario())
-    log.close()
-    assert "Slow Consumer Detected: WriteDeadline of 1ms exceeded" in (tmp_path / "log").read_text()

@@ -9,6 +9,7 @@ import tracemalloc
 import pytest
 
 from refjs.conf.options import Limits, ServerOptions, WebSocketConfig
+from refjs.core.account.config import AccountConfig, AccountLimits, SecurityConfig, UserConfig
 from refjs.core.types.units import MILLISECOND, SECOND
 from tests.support.serving import HOST, TIMEOUT_SECONDS, Serving, wait_for_log
 from tests.support.websocket_bytes import BINARY, frame, request
@@ -117,9 +118,10 @@ def test_closing_a_slow_consumer_frees_its_buffer(loop: str) -> None:
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
 @pytest.mark.parametrize("reads", [False, True])
 def test_reader_is_closed_when_the_write_deadline_passes(loop: str, *, reads: bool) -> None:
-    """All pending data must be read within the write deadline. Reading a small part of it is not enough."""
+    """A reader that has stopped is closed. For nats-server, reading a small part of the data is not enough either."""
     limits = Limits(write_deadline=150 * MILLISECOND, max_pending=100 * MEGABYTE)
-    with Serving(ServerOptions(limits=limits), loop=loop) as serving, reader(serving) as slow, writer(serving) as other:
+    options = ServerOptions(limits=limits, release="2.15" if reads else "")
+    with Serving(options, loop=loop) as serving, reader(serving) as slow, writer(serving) as other:
         for _ in range(20):
             publish(other, MEGABYTE)
         while reads and not reasons(serving):
@@ -129,6 +131,38 @@ def test_reader_is_closed_when_the_write_deadline_passes(loop: str, *, reads: bo
         wait_for_log(serving, "cid:1 - Slow Consumer Detected: WriteDeadline of 150ms exceeded with ")
         wait_for_log(serving, " total bytes.\n")
         publish(other, 1)
+
+
+@pytest.mark.long
+def test_reader_that_makes_progress_outlasts_the_write_deadline() -> None:
+    """The reader takes so little that the socket never becomes writable, and only the kernel can tell of it."""
+    limits = Limits(write_deadline=SECOND)
+    with Serving(ServerOptions(limits=limits)) as serving, reader(serving) as slow, writer(serving) as other:
+        for _ in range(10):
+            publish(other, MEGABYTE)
+        for _ in range(100):
+            assert slow.recv(SMALL_BUFFER)
+            time.sleep(0.02)
+        assert reasons(serving) == []
+
+
+def test_websocket_output_is_split_by_the_limit_of_the_account() -> None:
+    """nats.go refuses a large frame if the server has announced a small ``max_payload`` to this connection."""
+    account = AccountConfig("A", users=(UserConfig("a", "x"),), limits=AccountLimits(max_payload=16 << 10))
+    options = ServerOptions(websocket=WebSocketConfig(host=HOST, port=-1), security=SecurityConfig((account,)))
+    with Serving(options) as serving, socket.socket() as client:
+        client.settimeout(TIMEOUT_SECONDS)
+        client.connect((HOST, int(serving.server.ports()["websocket"][0].rpartition(":")[2])))
+        client.sendall(request())
+        until(client, b"\r\n")
+        subscribe = b"".join(b"SUB big %d\r\n" % sid for sid in range(20))
+        login = b'CONNECT {"verbose":false,"user":"a","pass":"x"}\r\n'
+        client.sendall(frame(BINARY, login + subscribe + b"PUB big 10000\r\n%b\r\nPING\r\n" % bytes(10_000)))
+        received = b""
+        while not received.endswith(b"PONG\r\n"):
+            received += client.recv(1 << 16)
+    assert len(received) > 200_000
+    assert b"\x82\x7f" not in received, "a frame has a 64-bit length"
 
 
 def test_reader_that_catches_up_stays_connected() -> None:

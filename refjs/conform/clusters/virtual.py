@@ -18,6 +18,7 @@ from refjs.core.engine.events import (
     ConnectionOpened,
     DeadlineReached,
     DiskSynced,
+    ReadingChanged,
     Reload,
     Send,
     SyncDisk,
@@ -117,8 +118,8 @@ class VirtualCluster:
         match effect:
             case SendPeer():
                 self._send_to_peer(name, effect.peer, effect.message)
-            case Reload():
-                pass  # There is no configuration file to read again.
+            case Reload() | ReadingChanged():
+                pass  # There is no configuration file to read again, and no socket to pause.
             case CheckPassword():
                 raise AssertionError("passwords are checked within the turn")
             case SyncDisk():

@@ -76,8 +76,6 @@ if TYPE_CHECKING:
     from refjs.core.jetstream.api.jetstream import JetStream
 
 _MEASURE_INTERVAL: Final = 100 * MILLISECOND
-_HELD_BYTES_MAX: Final = 32 << 20
-"""The size of the messages that may wait for a background fsync. Beyond it, the whole server waits for the disk."""
 
 
 @final
@@ -139,7 +137,6 @@ class Broker:
         self.source = PageSource(
             self.engine, self.clients, self.leafnodes, self.jetstream, process or NoProcessInfo(now)
         )
-        self.engine.receipts.buffers.count_unwritten = self.source.process.pending
         self.source.claimed = self.identities.claimed
         self._info = info = ServerDescription(self.source)
         self.events = SystemEvents(self.source, info)
@@ -156,6 +153,8 @@ class Broker:
         An fsync that was requested earlier may still be in progress.
         """
         self._effects: list[Effect] = []
+        self._flow = self.engine.flow
+        self._input: Received | LeafReceived | None = None  # What has caused the current turn.
         # Only a standalone server needs a periodic fsync timer. In a cluster, the Raft groups request fsyncs.
         if options.jetstream and options.sync_interval and self.engine.cluster_view.is_standalone:
             self.engine.timers.set(self._sync_timer, now + options.sync_interval)
@@ -182,6 +181,11 @@ class Broker:
     def max_payload(self) -> int:
         """The maximum payload size that a client may send, in bytes."""
         return max_body_size(self.options.max_payload)
+
+    def find_max_payload(self, conn: ConnId) -> int:
+        """Return the payload limit of one connection, which its account or its user can lower."""
+        connection = self.engine.router.connections.get(conn)
+        return self.max_payload if connection is None else max_body_size(connection.max_payload)
 
     # -- turns --------------------------------------------------------------------------------------------------
 
@@ -213,6 +217,7 @@ class Broker:
         if now >= self._measure_at:
             self._refill_disk_reserve(now)
         if isinstance(event, Received):  # Under mypyc, isinstance is faster than a match statement.
+            self._input = event
             self.clients.receive(event.conn, event.operations)
             self.engine.router.speaker = None
         elif isinstance(event, DiskSynced):
@@ -235,7 +240,7 @@ class Broker:
                 self.clients.close(event.conn, event.reason)
                 self.leafnodes.close(event.conn, event.reason)
             case OutputChanged():
-                self.engine.outputs.record_change(event)
+                self._record_output(event)
             case Announced():
                 self._announce_server_info_change(event.announcement)
             case PasswordChecked():
@@ -253,9 +258,26 @@ class Broker:
             case _:
                 assert_never(event)
 
+    def _find_connection(self, conn: ConnId) -> Connection | None:
+        link = self.leafnodes.links.get(conn)
+        return self.engine.router.connections.get(conn) if link is None else link.connection
+
+    def _record_output(self, report: OutputChanged) -> None:
+        """Record the state of a write buffer, and close its connection if that is a slow consumer (PRO-LIV-002)."""
+        self._flow.end_stall()
+        outputs, connection = self.engine.outputs, self._find_connection(report.conn)
+        if report.peer and (why := outputs.record_route_report(report)) is not None:
+            self._effects.append(CloseConnection(report.conn, why[0], slow_consumer=why[1]))
+        if report.peer or connection is None or connection.closing:
+            return
+        if (why := outputs.record_connection_report(connection, report, self.engine.now)) is not None:
+            connection.closing, connection.slow_consumer = why
+            self.engine.router.dirty.append(connection)
+
     def _handle_leaf_event(self, event: LeafReceived | LeafOpened | HubReached) -> None:
         match event:
             case LeafReceived():
+                self._input = event
                 self.leafnodes.receive(event.conn, event.operations)
             case LeafOpened():
                 self.leafnodes.accept_inbound(event)
@@ -396,7 +418,7 @@ class Broker:
             except UnreadableMessage as error:  # The remaining timers fire in the next turn, which is due at once.
                 self._handle_disk_error(error)
             self._run_pending_work()
-        if self._fsyncs.held_bytes > _HELD_BYTES_MAX:
+        if self._fsyncs.held_bytes > self._fsyncs.held_bytes_max:
             self._sync_and_release_messages()
             self._run_pending_work()
         if self._is_first_turn:
@@ -461,6 +483,9 @@ class Broker:
         if self.engine.checks:
             effects += self.engine.checks
             self.engine.checks = []
+        if self._flow.backlog is not None or self._flow.paused or self.engine.outputs.full:
+            self._pause_and_resume_senders(effects)
+        self._input, self._flow.replied = None, 0
         if self.engine.backlog.is_used:
             is_interrupted = self._fsyncs.has_held() or len(self.engine.awake) > 0
             self.engine.backlog.renew_budget_at_turn_end(self.engine.now, is_interrupted=is_interrupted)
@@ -470,12 +495,22 @@ class Broker:
             self.engine.timers.end_turn(self.engine.now)
         return effects
 
+    def _pause_and_resume_senders(self, effects: list[Effect]) -> None:
+        flow, received = self._flow, self._input
+        if received is not None and (sender := self._find_connection(received.conn)) is not None:
+            flow.pause_sender_if_needed(sender, received.operations, self.engine.now)
+        flow.resume_drained()
+        effects += flow.effects
+        flow.backlog, flow.effects = None, []
+
     def _flush_and_close_connections(self, effects: list[Effect]) -> None:
         """Write all pending output, and then close the connections that are marked for closing."""
         router = self.engine.router
         ended: list[Effect] = []
         # Closing a connection can add other connections to this list, because they may receive a disconnect event.
         for connection in router.dirty:
+            if connection.out_bytes - connection.payload_seen > self._flow.replies_max or connection.output is not None:
+                self._flow.close_if_overflowing(connection)
             if connection.closing and not connection.ended:
                 connection.ended = True
                 self._close_connection(connection, ended)
@@ -483,7 +518,9 @@ class Broker:
         if self.engine.lines:
             effects += self.engine.take_log_lines()
         for connection in router.dirty:
-            if connection.out:
+            if connection.slow_consumer:
+                connection.out = []
+            elif connection.out:
                 self._flush_connection(connection, effects)
         router.dirty = []
         effects += ended
@@ -492,6 +529,9 @@ class Broker:
         data = b"".join(connection.out)
         effects.append(Send(connection.id, data))
         connection.flushed += len(data)
+        connection.payload_seen = connection.out_bytes
+        if connection.output is not None:
+            self._flow.record_sent(connection.output, len(data))
         connection.out = []
         if connection.out_msgs != connection.out_seen:
             connection.out_seen = connection.out_msgs
@@ -499,12 +539,12 @@ class Broker:
 
     def _close_connection(self, connection: Connection, effects: list[Effect]) -> None:
         if connection.kind in LEAF_KINDS:
-            reason = self.leafnodes.close_reason_of(connection)
-            effects.append(CloseConnection(connection.id, reason, self.leafnodes.extra_reconnect_delay(connection)))
+            reason, delay = self.leafnodes.close_reason_of(connection), self.leafnodes.extra_reconnect_delay(connection)
+            effects.append(CloseConnection(connection.id, reason, delay, connection.slow_consumer))
             self.leafnodes.close(connection.id, reason)
             return
         reason = close_reason_for_error(connection.closing)
-        effects.append(CloseConnection(connection.id, reason))
+        effects.append(CloseConnection(connection.id, reason, slow_consumer=connection.slow_consumer))
         self.clients.close(connection.id, reason)
 
     def label(self, conn: ConnId) -> str:

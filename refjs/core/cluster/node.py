@@ -48,6 +48,7 @@ from refjs.core.cluster.routes.events import (
     SendPeer,
     SyncsDone,
 )
+from refjs.core.cluster.routes.flow import RouteFlow
 from refjs.core.cluster.routes.interest import ClusterInterest, Key
 from refjs.core.cluster.routes.messages import (
     AccountNote,
@@ -126,6 +127,7 @@ class Node:
         """The queued messages to other servers, apart from Raft messages and routed client messages."""
         self._roster = Roster(cluster.me, others, self._build_server_status, self._outgoing, now)
         self._logs = ClusterLogs(cluster, disk, keys or NoKeys(), self._roster, rng.split(), now, options.sizes)
+        self._logs.flow = options.flow
         self._leader_queries = LeaderQueries(
             self._roster, self._outgoing, self._logs, self._answer_leader_query, self._try_admit_leader_query
         )
@@ -156,6 +158,7 @@ class Node:
         self._handovers = self._create_handovers()
         self._peer_receipts = PeerReceipts(self.broker.engine, self._roster)
         self._peer_outputs = PeerOutputs(self.broker.engine.outputs, self._roster)
+        self._route_flow = RouteFlow(self.broker.engine, self._roster)
         self._single_replica_recovery = SingleReplicaRecovery(self._logs, self.broker.engine)
         self._quorum_override = QuorumOverride(self._logs, self.broker.engine)
         self._compaction = GroupCompaction(self._logs, cluster.compact_entries)
@@ -173,6 +176,7 @@ class Node:
         self._commit_notices = CommitNotices()
 
     def _create_handovers(self) -> Handovers:
+        self.broker.engine.flow.is_input_held = lambda: self._handovers.is_active
         return Handovers(
             self.broker,
             self._logs,
@@ -209,9 +213,9 @@ class Node:
         self._finish_event_processing(effects, now)
         if self._cluster_view.changed_consumers:
             self._accounts.consumer_lists.flush_consumer_reports(self._cluster_view.changed_consumers)
-        flushed = self.broker.flush()
-        if flushed:
-            effects += flushed
+        router = self.broker.engine.router
+        routed = self._take_routed_messages(now) if router.routed else None  # The flush may have to pause their sender.
+        effects += self.broker.flush()
         if self._accounts.usage.changed:
             self._accounts.usage.send_changed_usage()
         if self._interest.has_changed or now >= self._interest.heartbeat_at:
@@ -221,20 +225,26 @@ class Node:
         if self._outgoing:
             effects += self._outgoing
             self._outgoing.clear()
-        if self.broker.engine.router.routed:
-            self._send_routed_messages(effects, now)
+        if routed is not None:
+            effects += routed
+        if router.routed:
+            effects += self._take_routed_messages(now)
         if self._wanted:
             self._request_fsync(effects)
         return effects
 
-    def _send_routed_messages(self, effects: list[NodeEffect], now: Nanos) -> None:
+    def _take_routed_messages(self, now: Nanos) -> list[NodeEffect]:
+        effects: list[NodeEffect] = []
         for routed in self.broker.engine.router.take_outbound_routed():
+            if not self._route_flow.admit_message(routed):
+                continue
             routed.sender = self.cluster.me
             effects.append(SendPeer(ServerId(routed.peer), routed))
             if self._accounts.backpressure.remote:
                 self._accounts.backpressure.check_routed_message(routed)
             if routed.message.reply and routed.message.target.startswith(NEXT):
                 self._handovers.pulls.track_routed_pull_request(routed, now)
+        return effects
 
     def end(self) -> None:
         """Release most of the node's memory without waiting for garbage collection. Do not call ``step`` afterwards."""
@@ -268,6 +278,8 @@ class Node:
             self.broker.begin(now)
             for message in event.messages:
                 self._receive_peer_message(message, now)
+            if event.messages and isinstance(last := event.messages[-1], RouteTo):
+                self._interest.record_sign_of_life(last.sender, now)
         elif isinstance(event, SyncsDone):
             self.broker.begin(now)
             for ticket in event.tickets:
@@ -318,6 +330,7 @@ class Node:
         """Handle a peer becoming reachable or unreachable, the cluster's bootstrap, or this server's shutdown."""
         match event:
             case PeerFound():
+                self._route_flow.forget_route(event.peer)
                 self._interest.add_reachable_peer(event.peer)  # the snapshot must precede all other messages
                 self._roster.add_reachable_peer(event.peer, event.capabilities)
                 self._accounts.mark_peer_offline(
@@ -443,6 +456,7 @@ class Node:
         """Stop routing to an unreachable server, and trigger elections in the groups that it led."""
         self._roster.mark_offline(peer)
         self._interest.lost(peer)
+        self._route_flow.forget_route(peer)
         self._accounts.mark_peer_offline(peer)
         self._fail_over_from_lost_peer(peer)
 
@@ -617,7 +631,8 @@ class Node:
 
     def _start_periodic_work(self, now: Nanos) -> None:
         self._accounts.run_periodic_sync(now)
-        self._peer_receipts.give_up_ignored_questions()
+        if not self.cluster.routes_time_out:  # A real route loses nothing while it is open, however slow it is.
+            self._peer_receipts.give_up_ignored_questions()
         if not self._checks:
             self._checks.run(self._run_periodic_checks())
 

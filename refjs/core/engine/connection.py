@@ -11,6 +11,7 @@ from refjs.core.account.connection_kind import ConnectionKind, Cookies, TlsState
 from refjs.core.account.permissions import CompiledPermissions
 from refjs.core.account.subscription import Subscription
 from refjs.core.account.verdict import Admitted
+from refjs.core.engine.output import Output
 from refjs.core.types.message import Client
 from refjs.core.types.units import MICROSECOND, MILLISECOND, ConnId, Nanos, Subject
 from refjs.core.wire import encode
@@ -25,6 +26,12 @@ class Connection(Client):
     """The state of one connection.
 
     The output buffers in ``out`` are combined into one write after the broker has handled the current event.
+    ``out_seen`` and ``payload_seen`` are the values of ``out_msgs`` and ``out_bytes`` as of the last write, and
+    ``flushed`` counts the bytes of all writes. ``output`` is the embedder's write buffer, unless it is empty.
+
+    ``excess`` counts the bytes that the connection has added to full backlogs since it was last paused. The operations
+    in ``unhandled`` wait until it has room for their replies. ``slow_consumer`` is the log text if it is closed for not
+    reading.
     """
 
     __slots__ = (
@@ -37,6 +44,7 @@ class Connection(Client):
         "connected",
         "cookies",
         "ended",
+        "excess",
         "flushed",
         "greeted",
         "held",
@@ -45,6 +53,7 @@ class Connection(Client):
         "id",
         "in_bytes",
         "in_msgs",
+        "is_paused",
         "kind",
         "label",
         "literal",
@@ -58,6 +67,8 @@ class Connection(Client):
         "out_bytes",
         "out_msgs",
         "out_seen",
+        "output",
+        "payload_seen",
         "pinged",
         "pings_out",
         "port",
@@ -65,10 +76,12 @@ class Connection(Client):
         "responder",
         "rights",
         "rtt",
+        "slow_consumer",
         "started",
         "stopped",
         "subs",
         "tls",
+        "unhandled",
     )
 
     def __init__(  # noqa: PLR0915 - one statement per field
@@ -122,10 +135,10 @@ class Connection(Client):
         """The time at which the connection last published, subscribed or received a message."""
         self.in_msgs = self.in_bytes = 0
         self.out_msgs = self.out_bytes = 0
-        self.out_seen = 0
-        """The number of messages that had been sent to the connection as of the last socket write."""
-        self.flushed = 0
-        """The number of bytes that have been passed to the embedder."""
+        self.out_seen = self.payload_seen = self.flushed = self.excess = 0
+        self.output: Output | None = None
+        self.slow_consumer, self.is_paused = "", False
+        self.unhandled: list[Operation] = []
         self.ended = False
         """Whether the broker has finished closing a connection that was marked as ``closing``."""
         self.stopped: Nanos = 0

@@ -16,6 +16,8 @@ from refjs.core.engine.closed_connections import ClosedConnections
 from refjs.core.engine.cluster_view import ClusterView
 from refjs.core.engine.connection import Connection
 from refjs.core.engine.events import CheckPassword
+from refjs.core.engine.flow_control import FlowControl
+from refjs.core.engine.fsync_gate import FsyncGate
 from refjs.core.engine.jobs import JobQueue
 from refjs.core.engine.logs import Logs
 from refjs.core.engine.options import BrokerOptions
@@ -28,7 +30,6 @@ from refjs.core.engine.turn import Turn
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.storage.body_store import UnreadableMessage
 from refjs.core.storage.disk import DiskError
-from refjs.core.storage.log import LogPause
 from refjs.core.subject.grammar import has_wildcards, matches
 from refjs.core.types.log_line import Level, LogLine
 from refjs.core.types.rng import Rng
@@ -37,6 +38,7 @@ from refjs.core.types.units import SECOND, ConnId, Nanos, Subject
 
 if TYPE_CHECKING:
     from refjs.core.engine.observer import Change
+    from refjs.core.storage.log import LogPause
     from refjs.core.storage.s2 import BlockCodec
     from refjs.core.stream.incremental_state import Discarded
     from refjs.core.stream.store import SubjectChain
@@ -85,11 +87,43 @@ class Engine:
     """The components that all services of a broker share. ``now`` is the time of the event being handled."""
 
     __slots__ = (
-        "_discarded", "_freeing", "_last_logged", "_listeners", "accounts", "audit", "awake", "backlog", "batches_open",
-        "block_codec", "checks", "closed", "cluster_view", "consumer_stops", "crypto", "fast_batches_open",
-        "hooks", "is_jetstream_ended", "lines", "logs", "now", "on_entry_applied",
-        "options", "outputs", "paused", "postponed", "profile", "receipts", "rng",
-        "router", "secrets", "shutdown_hooks", "timers", "turn", "zones",
+        "_discarded",
+        "_freeing",
+        "_last_logged",
+        "_listeners",
+        "accounts",
+        "audit",
+        "awake",
+        "backlog",
+        "batch_bytes",
+        "batches_open",
+        "block_codec",
+        "checks",
+        "closed",
+        "cluster_view",
+        "consumer_stops",
+        "crypto",
+        "fast_batches_open",
+        "flow",
+        "hooks",
+        "is_jetstream_ended",
+        "lines",
+        "logs",
+        "now",
+        "on_entry_applied",
+        "options",
+        "outputs",
+        "paused",
+        "postponed",
+        "profile",
+        "receipts",
+        "rng",
+        "router",
+        "secrets",
+        "shutdown_hooks",
+        "timers",
+        "turn",
+        "zones",
     )  # fmt: skip
 
     def __init__(  # noqa: PLR0913, PLR0915, PLR0917 - one argument and one statement per shared component
@@ -107,7 +141,7 @@ class Engine:
         """Gets each log entry that a replica has applied. Only test servers and the simulator set it."""
         self.options = options
         self.turn = Turn(options.turn)
-        self.outputs = Outputs()
+        self.outputs = Outputs(options)
         self.accounts = Accounts(options.security)
         self.crypto = crypto
         self.zones: TimeZones = OnlyUtc()
@@ -127,8 +161,10 @@ class Engine:
         self.backlog = Backlog(self.timers, self._resume_backlog, self._log_loop_message_drop)
         self.is_jetstream_ended = False
         """Whether JetStream has shut down although the options enable it."""
-        self.router = Router(rng.split(), hooks.write_logs, hooks.lose_disk, self.backlog)
-        self.receipts = Receipts(self.timers, self.router.fsyncs)
+        self.flow = FlowControl(options, self.outputs, self.timers)
+        fsyncs = FsyncGate(self.flow, options.sizes.backlog_bytes)
+        self.router = Router(rng.split(), hooks.write_logs, hooks.lose_disk, self.backlog, fsyncs)
+        self.receipts = Receipts(self.timers, fsyncs, self.time)
         self.closed = ClosedConnections(options.max_closed_clients)
         self.audit = ApiAudit(options, self.accounts, self.router, rng, self.time)
         self.router.describe_client = self.audit.client_json_for_peers
@@ -142,6 +178,8 @@ class Engine:
         """The pending password checks to emit as effects."""
         self.batches_open = 0
         """The number of open atomic batches across all streams (STR-BAT-004)."""
+        self.batch_bytes = 0
+        """The size of their messages."""
         self.fast_batches_open = 0
         """The number of open fast-ingest batches across all streams (STR-FST-003)."""
         self.awake: list[Worker] = []

@@ -64,14 +64,21 @@ class ConnectionClosed:
 @final
 @dataclass(frozen=True, slots=True)
 class OutputChanged:
-    """A connection's write buffer has filled, or has drained again. Stored messages for it wait in between.
+    """The state of a write buffer that the socket has not emptied (docs/decisions/0037).
 
-    ``peer`` is the name of the other server if the connection is a route. Report a closed connection as drained.
+    Report it before the next turn if a socket does not take all of a ``Send``, and then regularly until ``unwritten``
+    is 0. ``written`` counts the bytes that have ever left the buffer, and ``elapsed`` is the time since the previous
+    report. An embedder that cannot count sets only ``is_full``, and must close slow consumers itself.
+
+    ``peer`` is the name of the other server if the connection is a route.
     """
 
     conn: ConnId
-    is_full: bool
+    is_full: bool = False
     peer: str = ""
+    unwritten: int = 0
+    written: int = 0
+    elapsed: Nanos = 0
 
 
 @final
@@ -266,12 +273,22 @@ class CloseConnection:
     """Flush and close the connection, and then report ``ConnectionClosed``.
 
     ``reason`` is the text that monitoring shows. If the connection leads to a hub, wait at least ``retry_after`` before
-    reconnecting.
+    reconnecting. If ``slow_consumer`` is set, log that text and discard the output instead of flushing it.
     """
 
     conn: ConnId
     reason: str
     retry_after: Nanos = 0
+    slow_consumer: str = ""
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class ReadingChanged:
+    """Stop reading from the connection, or read from it again. What has been read already may still be reported."""
+
+    conn: ConnId
+    is_paused: bool
 
 
 @final
@@ -306,4 +323,4 @@ class Reload:
     ticket: int
 
 
-type Effect = Reload | Send | CloseConnection | SyncDisk | CheckPassword | LogLine
+type Effect = Reload | Send | CloseConnection | ReadingChanged | SyncDisk | CheckPassword | LogLine

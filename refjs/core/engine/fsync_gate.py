@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import Final, final
 
 from refjs.core.account.account import Account
-from refjs.core.engine.congestion import Congestion
+from refjs.core.engine.flow_control import FlowControl
 from refjs.core.types.message import Message
 from refjs.core.types.units import Subject
 
@@ -21,8 +21,8 @@ ANY_STREAM: Final = "*"
 """The origin of a message that can report the state of any stream or consumer."""
 NO_STREAM: Final = ""
 """The origin of a message that reports nothing about JetStream."""
-_NEXT_BYTES_MAX: Final = 4 << 20
-"""The size of the changes that may accumulate during an fsync before their publishers are paused."""
+_HELD_BACKLOGS: Final = 8
+"""If this many times a full backlog of messages waits for a background fsync, the whole server waits for the disk."""
 
 type Post = "tuple[Account, Message | list[Message], str]"
 """A message from the server, or a run of messages to one subject, with its account and the name of its stream."""
@@ -32,8 +32,10 @@ type Post = "tuple[Account, Message | list[Message], str]"
 class FsyncGate:
     """The fsync tickets of a standalone server, and the messages that wait for them."""
 
-    def __init__(self, congestion: Congestion) -> None:
-        self._congestion = congestion
+    def __init__(self, flow: FlowControl, backlog_bytes: int) -> None:
+        self.flow = flow
+        self._backlog_bytes = backlog_bytes
+        self.held_bytes_max = _HELD_BACKLOGS * backlog_bytes
         self._next_bytes = 0
         """The size of the changes for which no fsync has been requested yet."""
         self.requested = 0
@@ -55,11 +57,11 @@ class FsyncGate:
         if stream:
             self._streams[stream] = self.needed
         self._next_bytes += size
-        if self._next_bytes > _NEXT_BYTES_MAX:
-            self._congestion.persists = self._is_backlog_full
+        if self._next_bytes > self._backlog_bytes:
+            self.flow.backlog = self._is_backlog_full
 
     def _is_backlog_full(self) -> bool:
-        return self._next_bytes > _NEXT_BYTES_MAX
+        return self._next_bytes > self._backlog_bytes
 
     def has_held(self) -> bool:
         """Return whether any message waits for an fsync."""

@@ -13,7 +13,32 @@ from refjs.core.engine.turn import TurnLimits
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.profile import DEFAULT, Profile
-from refjs.core.types.units import MINUTE, Nanos
+from refjs.core.types.units import MINUTE, SECOND, Nanos
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class FlowLimits:
+    """When a server closes a connection or refuses a request, instead of holding more for it (docs/decisions/0037).
+
+    A client can notice these limits. The threshold at which a sender only has to wait is ``Sizes.backlog_bytes``.
+    """
+
+    max_pending: int = 64 << 20
+    """The unwritten bytes above which a client is a slow consumer (PRO-LIV-002)."""
+    stalls_producers: bool = True
+    """Whether a client that is close to ``max_pending`` briefly stalls its publishers."""
+    write_deadline: Nanos = 10 * SECOND
+    route_write_deadline: Nanos = 10 * SECOND
+    leaf_write_deadline: Nanos = 10 * SECOND
+    """How long a client, a route and a leaf node connection may leave their output unread."""
+    held_bytes: int = 64 << 20
+    """The bytes that the server holds for one route, one leaf node connection, or the open batches of one stream.
+
+    Reads are refused at half of it. Publishes that could not be paused are refused at twice as much.
+    """
+    imitates_release: bool = False
+    """Whether the limits are nats-server's, which closes some clients that still read, and bounds no batch's size."""
 
 
 @final
@@ -68,6 +93,7 @@ class BrokerOptions:
     websocket_security: SecurityConfig | None = None
     """The authentication settings for WebSocket clients, or None to use ``security`` (CFG-WS-005)."""
     leaf: LeafOptions = field(default_factory=LeafOptions)
+    flow: FlowLimits = field(default_factory=FlowLimits)
     turn: TurnLimits = field(default_factory=TurnLimits)
     """How much work one turn may do before the other clients are served (docs/decisions/0030)."""
     sizes: Sizes = field(default_factory=Sizes)

@@ -10,7 +10,7 @@ from typing import Protocol, final
 
 from refjs.core.engine.cluster_state import RemoteView, RouteView
 from refjs.core.lazy_dataclass import dataclass
-from refjs.core.types.units import ConnId, Nanos
+from refjs.core.types.units import Nanos
 
 
 @final
@@ -71,8 +71,6 @@ class ProcessFigures:
     """The process's CPU usage, in tenths of a percent of one core."""
     requests: dict[str, int] = field(default_factory=dict)
     """The number of HTTP requests for each monitoring page."""
-    stalled: int = 0
-    """The number of times that a publisher was stalled by slow subscribers."""
     closed_listeners: tuple[str, ...] = ()
     """The configured listeners that accept no connections, because the server is starting or in lame duck mode."""
 
@@ -85,9 +83,6 @@ class ProcessInfo(Protocol):
 
     def figures(self) -> ProcessFigures:
         """Return the process's current resource usage."""
-
-    def pending(self, conn: ConnId) -> int:
-        """Return the number of bytes that are waiting to be written to a connection."""
 
     def routes(self) -> list[RouteView]:
         """Return the route connections to the other servers of the cluster."""
@@ -108,9 +103,6 @@ class NoProcessInfo(ProcessInfo):
 
     def figures(self) -> ProcessFigures:
         return ProcessFigures()
-
-    def pending(self, conn: ConnId) -> int:
-        return 0
 
     def routes(self) -> list[RouteView]:
         return []

@@ -12,10 +12,11 @@ from functools import partial
 from typing import final
 
 from refjs.core.account.account import Account
+from refjs.core.account.subscription import Subscription
 from refjs.core.engine.connection import Connection
 from refjs.core.engine.fsync_gate import FsyncGate
+from refjs.core.engine.outputs import list_receivers
 from refjs.core.engine.timers import FAR, Timer, Timers
-from refjs.core.engine.write_buffers import WriteBuffers
 from refjs.core.types.units import Nanos, Subject
 
 
@@ -24,10 +25,11 @@ class Receipt:
     """Messages that are on their way. ``on_settled`` is called once, when they have arrived or may have been lost."""
 
     __slots__ = (
-        "account", "connections", "is_lost", "is_settled", "is_synced", "on_buffered", "on_settled", "peers", "targets",
+        "account", "connections", "is_lost", "is_settled", "is_synced", "lost", "on_buffered", "on_settled", "peers",
+        "targets",
     )  # fmt: skip
 
-    def __init__(self, on_settled: Callable[[], None]) -> None:
+    def __init__(self, on_settled: Callable[[Receipt], None]) -> None:
         self.on_settled = on_settled
         self.on_buffered: Callable[[], None] | None = None
         """Called if the messages have to wait in a write buffer."""
@@ -38,6 +40,8 @@ class Receipt:
         self.peers: dict[str, None] = {}
         """The other servers that have not confirmed the messages yet."""
         self.is_lost = False
+        self.lost: list[Connection | str] = []
+        """The connections and the servers that may not have passed on the messages."""
         self.is_settled = False
         self.is_synced = False
         """Whether the receipt has already waited for the fsync that held its messages back."""
@@ -46,31 +50,42 @@ class Receipt:
         """Await the connections and the servers of the subscribers of ``targets``."""
         self.account, self.targets = account.name, targets
         for target in targets:
-            route = account.route(target)
-            routes, shared = [route], route.cross_account
-            if shared is not None:
-                routes += [each.route for receivers in [shared.accounts, *shared.groups] for each in receivers]
-            for member in [member for each in routes for group in [each.plain, *each.groups] for member in group]:
+            for member in list_receivers(account, target):
                 client = member.client if member.link is None else member.link.client
                 if member.peer:
                     self.peers[member.peer] = None
                 elif isinstance(client, Connection):
                     self.connections[client] = None
 
+    def lose(self, receiver: Connection | str) -> None:
+        """Stop waiting for a connection or a server that may not have passed on the messages."""
+        self.is_lost = True
+        self.lost.append(receiver)
+        if isinstance(receiver, str):
+            del self.peers[receiver]
+        else:
+            del self.connections[receiver]
+
+    def may_have_missed(self, member: Subscription | None) -> bool:
+        """Return whether a lost receipt concerns ``member``. None stands for any subscriber."""
+        if member is None or not self.lost:
+            return True
+        return (member.peer or (member.client if member.link is None else member.link.client)) in self.lost
+
     def settle(self) -> None:
         """Report the result, unless it has been reported before."""
         if not self.is_settled:
             self.is_settled = True
-            self.on_settled()
+            self.on_settled(self)
 
 
 @final
 class Receipts:
     """The open receipts of one server. ``ask_peer`` sends a numbered question to another server."""
 
-    def __init__(self, timers: Timers, fsyncs: FsyncGate) -> None:
+    def __init__(self, timers: Timers, fsyncs: FsyncGate, now: Callable[[], Nanos]) -> None:
+        self._now = now
         self.ask_peer: Callable[[str, int, Receipt], None] = _ask_nobody
-        self.buffers = WriteBuffers(timers)
         self._buffered: dict[Receipt, None] = {}
         self._timers = timers
         self._timer = Timer(self._settle_or_ask_peers)
@@ -101,26 +116,30 @@ class Receipts:
                 self._await_buffers(receipt, now)
 
     def _await_buffers(self, receipt: Receipt, now: Nanos) -> None:
-        receipt.connections = {each: None for each in receipt.connections if self.buffers.count_unwritten(each.id)}
+        receipt.connections = {each: None for each in receipt.connections if each.output is not None}
+        for connection in [each for each in receipt.connections if each.stopped]:
+            receipt.lose(connection)
         if not receipt.connections:
             self._ask_peers(receipt, now)
             return
         self._buffered[receipt] = None
         for connection in receipt.connections:
-            self.buffers.call_when_written(connection, partial(self._record_written, receipt, connection), now)
+            assert connection.output is not None
+            connection.output.waiting.append((connection.flushed, partial(self._record_written, receipt, connection)))
         if receipt.on_buffered is not None:
             receipt.on_buffered()
 
     def _record_written(self, receipt: Receipt, connection: Connection, now: Nanos | None) -> None:
-        del receipt.connections[connection]
         if now is None:
-            receipt.is_lost = True
+            receipt.lose(connection)
+        else:
+            del receipt.connections[connection]
         if not receipt.connections:
             del self._buffered[receipt]
-            self._ask_peers(receipt, now or 0)
+            self._ask_peers(receipt, self._now())
 
     def _ask_peers(self, receipt: Receipt, now: Nanos) -> None:
-        if receipt.is_lost or not receipt.peers:
+        if not receipt.peers:
             receipt.settle()
             return
         self._number += 1
@@ -144,9 +163,11 @@ class Receipts:
         question = self._asked.get(peer, {}).pop(number, None)
         if question is not None:
             receipt = question[1]
-            del receipt.peers[peer]
-            receipt.is_lost |= is_lost
-            if is_lost or not receipt.peers:
+            if is_lost:
+                receipt.lose(peer)
+            else:
+                del receipt.peers[peer]
+            if not receipt.peers:
                 receipt.settle()
 
     def wait_for_answer(self, peer: str, number: int) -> None:
@@ -158,10 +179,10 @@ class Receipts:
     def lose_peer(self, peer: str) -> None:
         """Give up the messages that were on their way to ``peer``."""
         for receipt in [*[receipt for _, receipt in self._queued], *self._buffered]:
-            receipt.is_lost |= peer in receipt.peers
-        for _, receipt in self._asked.pop(peer, {}).values():
-            receipt.is_lost = True
-            receipt.settle()
+            if peer in receipt.peers:
+                receipt.lose(peer)
+        for number in list(self._asked.get(peer, {})):
+            self.record_answer(peer, number, is_lost=True)
 
     def has_question_before(self, peer: str, time: Nanos) -> bool:
         """Return whether ``peer`` has not reacted to a question that was sent before ``time``."""

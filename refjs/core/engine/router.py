@@ -25,9 +25,9 @@ from refjs.core.account.closed_counts import Tally
 from refjs.core.account.route import AccountReceivers, Route
 from refjs.core.account.subscription import AccountLink, Subscription
 from refjs.core.engine.backlog import SHORT_CHAIN, Backlog
-from refjs.core.engine.congestion import Congestion
 from refjs.core.engine.connection import Connection, LeafOrigin
 from refjs.core.engine.decider import ANY_LEADER, Decider, decider_from_queue_groups
+from refjs.core.engine.flow_control import FlowControl
 from refjs.core.engine.fsync_gate import ANY_STREAM, NO_STREAM, FsyncGate, Post
 from refjs.core.engine.message_trace import (
     LEAF,
@@ -174,9 +174,10 @@ class Distribution:
         for member in self._router.order_queue_group_members(members):
             if member.peer:
                 self._add_remote_and_get_queue_groups(member).append(member.queue)
-                return True
-            if self._router.deliver_to_subscription(member, self.message):
-                return True
+            elif not self._router.deliver_to_subscription(member, self.message):
+                continue
+            self._record_chosen_member(member)
+            return True
         return False
 
     def _forward_to_leaf_queue_member(self, group: list[Subscription], *, stays: bool) -> bool:
@@ -188,7 +189,12 @@ class Distribution:
             return False
         chosen = self._router.order_queue_group_members(able)[0]
         self._add_remote_and_get_queue_groups(chosen).append(chosen.queue)
+        self._record_chosen_member(chosen)
         return True
+
+    def _record_chosen_member(self, member: Subscription) -> None:
+        if self.message in self._router.chosen_members:
+            self._router.chosen_members[self.message] = member
 
     def _can_forward_to(self, member: Subscription, *, stays: bool) -> bool:
         """Return whether the message may go to a subscription of a leaf node or hub."""
@@ -273,12 +279,13 @@ class Distribution:
 class Router:
     """Delivers messages, and tracks which connections have pending output."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0915 - one statement per attribute
         self,
         rng: Rng,
         write_logs: Callable[[], None],
         on_read_error: Callable[[UnreadableMessage], None],
         backlog: Backlog,
+        fsyncs: FsyncGate,
     ) -> None:
         """Create a router that calls ``write_logs`` before sending any of the server's own messages.
 
@@ -290,13 +297,15 @@ class Router:
         self.dirty: list[Connection] = []
         self.routed: list[RouteTo] = []
         """The messages to forward to subscribers on other servers."""
+        self.chosen_members: dict[Message, Subscription | None] = {}
+        """The member of a queue group that has got each delivery which awaits a receipt (CON-DLV-011)."""
         self.route_traffic: dict[str, Tally] = {}
         """The messages that were sent to and received from other servers, by account (EVT-MON-012)."""
         self._rng = rng
         self.posts: list[Post] = []
         """The messages that the next call to ``deliver_server_messages`` will publish."""
-        self.congestion = Congestion()
-        self.fsyncs = FsyncGate(self.congestion)
+        self.flow: FlowControl = fsyncs.flow
+        self.fsyncs = fsyncs
         self._write_logs = write_logs
         self._backlog = backlog
         self._depth = 0
@@ -329,10 +338,12 @@ class Router:
 
     def post(self, account: Account, target: Subject, reply: Subject, header_size: int, body: bytes) -> None:
         """Queue a message from the server itself, to be published on ``target`` after the current operation."""
+        self.flow.replied += len(body)
         self.queue_server_message(account, Message(target, reply, header_size, body))
 
     def post_unheld(self, account: Account, target: Subject, reply: Subject, header_size: int, body: bytes) -> None:
         """Queue a message that confirms nothing about JetStream, and therefore waits for no fsync."""
+        self.flow.replied += len(body)
         self.posts.append((account, Message(target, reply, header_size, body), NO_STREAM))
 
     def queue_server_message(self, account: Account, message: Message, stream: str = ANY_STREAM) -> None:

@@ -8,23 +8,23 @@ from functools import partial
 from typing import Final, final
 
 from refjs.core.engine.engine import Engine
+from refjs.core.engine.flow_control import Backlog
 from refjs.core.engine.timers import Timer
 from refjs.core.storage.body_store import UnreadableMessage
 from refjs.core.types.message import Message
 from refjs.core.types.units import Nanos
 
-_HELD_BYTES_MAX: Final = 32 << 20
-"""If more bytes of publishes wait, the job that has paused the stream finishes at once. None is dropped."""
 _OVERHEAD: Final = 1024
-"""The bytes that a waiting publish counts in addition to its body."""
+"""The bytes that a waiting request counts in addition to its body."""
 
 
 @final
 class WaitingRequests:
     """The publishes and the reads of one stream. A monitoring page never waits, because a pause may need a quorum."""
 
-    def __init__(self, engine: Engine, receive: Callable[[Message], bool]) -> None:
-        """``receive`` gets each publish again after it has waited."""
+    def __init__(self, engine: Engine, receive: Callable[[Message], bool], report: Callable[[Backlog], None]) -> None:
+        """``receive`` gets each publish again after it has waited. ``report`` tells other servers of a full queue."""
+        self._report = report
         self._engine = engine
         self._receive = receive
         self._queue: deque[Message | Callable[[], None]] = deque()
@@ -33,7 +33,7 @@ class WaitingRequests:
         self.must_wait = False
         """Whether a new request must wait, because the stream is paused or earlier requests still wait."""
         self._timer = Timer(self._retry_requests)
-        self._persists: Callable[[], bool] = self._is_congested
+        self._persists: Backlog = self._is_congested
 
     def set_paused(self, *, is_paused: bool) -> None:
         """Stop or resume the requests. They resume later in this turn, because the caller is applying entries."""
@@ -44,6 +44,7 @@ class WaitingRequests:
     def add(self, retry: Callable[[], None]) -> None:
         """Call ``retry`` after the pause, even if this server no longer leads the stream then."""
         self._queue.append(retry)
+        self._pause_sender_if_full()
 
     def run_or_add(self, read: Callable[[], None]) -> None:
         """Call ``read`` as soon as the stream is not paused, which is usually at once."""
@@ -55,17 +56,30 @@ class WaitingRequests:
     def add_publish(self, message: Message) -> None:
         """Pass ``message`` to ``receive`` after the pause. A publish that has already waited keeps its place."""
         self._queue.append(message)
-        self._bytes += len(message.body) + _OVERHEAD
-        if self._is_congested():
-            self._engine.router.congestion.persists = self._persists
+        self._bytes += len(message.body)
+        if self._pause_sender_if_full():
+            self._report(self._persists)
+
+    def _pause_sender_if_full(self) -> bool:
+        is_full = self._is_congested()
+        if is_full:
+            self._engine.flow.backlog = self._persists
+        return is_full
+
+    def _count_bytes(self) -> int:
+        return self._bytes + _OVERHEAD * len(self._queue)
 
     def _is_congested(self) -> bool:
-        """Return whether the embedder should stop reading from the publishers until the stream's pause has ended."""
-        return self._is_paused and self._bytes > _HELD_BYTES_MAX // 8
+        """Return whether the senders must wait until the stream's pause has ended."""
+        return self._is_paused and self._count_bytes() > self._engine.options.sizes.backlog_bytes
 
     def is_overfull(self) -> bool:
-        """Return whether the waiting publishes take so much memory that the pause must end at once."""
-        return self._bytes > _HELD_BYTES_MAX
+        """Return whether senders that could not be paused have added so much that a job must end at once."""
+        return self._count_bytes() > self._engine.options.flow.held_bytes
+
+    def is_overloaded(self) -> bool:
+        """Return whether publishes must be refused, because the stream still waits for a quorum (STR-PUB-010)."""
+        return self._count_bytes() > 2 * self._engine.options.flow.held_bytes
 
     def forget_publishes(self) -> None:
         """Discard the publishes, because this server no longer leads the stream."""
@@ -87,7 +101,7 @@ class WaitingRequests:
         request, count, self.must_wait = self._queue.popleft(), len(self._queue), False
         try:
             if isinstance(request, Message):
-                self._bytes -= len(request.body) + _OVERHEAD
+                self._bytes -= len(request.body)
                 self._receive(request)
             else:
                 request()

@@ -113,6 +113,9 @@ class Log[E](ABC):
     def set_paused(self, *, is_paused: bool) -> None:
         """Stop or continue the log's own use of the state machine, which may be in the middle of an entry."""
 
+    def report_backlog(self, persists: Callable[[], bool]) -> None:
+        """Ask other servers to pause the stream's publishers for as long as ``persists`` returns true."""
+
     def request_processing(self) -> bool:
         """Ask the log to call the state machine in this turn. Return False if this kind of log never does."""
         return False

@@ -54,6 +54,9 @@ class Sizes:
     write_bytes: int = 1 << 20
     """The number of message bytes that are collected for one write, or for one log entry of a restore."""
 
+    backlog_bytes: int = 4 << 20
+    """The bytes that may wait for a disk, a quorum or a reader before their senders wait too (docs/decisions/0037)."""
+
     chunk: int = 32
     """The number of items that a scan looks at for one unit of work."""
     sorted_at_once: int = 2048

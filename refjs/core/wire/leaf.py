@@ -107,6 +107,9 @@ _VERB: Final = re.compile(rb"(LS\+|LS-|LMSG|HMSG|INFO|CONNECT|PING|PONG|\+OK|-ER
 
 # -- bytes to operations ---------------------------------------------------------------------------------------------
 
+HUB_PAYLOAD_MAX: Final = 64 << 20
+"""The largest message that a leaf node takes from its hub. The hub does not know the leaf node's ``max_payload``."""
+
 
 @final
 class LeafParser:

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from abc import abstractmethod
+from collections.abc import Callable
 from typing import Protocol, runtime_checkable
 
 from refjs.core.account.connection_kind import TlsState
@@ -82,6 +83,8 @@ class Layer(asyncio.Protocol):
     """
 
     _put = 0
+    find_announced_limit: Callable[[], int] = staticmethod(lambda: 0)
+    """Returns the ``max_payload`` that the server has announced on this connection."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Attach the layer to ``transport``."""

@@ -80,7 +80,6 @@ class Frames:
         """Create the codec. ``max_payload`` returns the current limit on the decompressed size of a message."""
         inflate = [_Inflate(max_payload)] if compressed else []
         self._compressed = compressed
-        self._max_payload = max_payload
         self._decoder = FrameDecoder(client=False, extensions=[*inflate])
         self._plain = FrameProtocol(client=False, extensions=[])
         self._deflated = FrameProtocol(client=False, extensions=[_make_deflate_extension()])
@@ -121,13 +120,14 @@ class Frames:
             return _build_protocol_error_reply(error)
         return None
 
-    def encode_message(self, data: bytes) -> bytes:
-        """Encode ``data`` as binary WebSocket messages.
+    def encode_message(self, data: bytes, max_payload: Callable[[], int] = lambda: 0) -> bytes:
+        """Encode ``data`` as binary WebSocket messages. ``max_payload`` returns the limit that the peer was told.
 
         If compression was negotiated, all but very small messages are compressed.
         """
         protocol = self._deflated if self._compressed and len(data) > _NOT_WORTH_DEFLATING else self._plain
-        return b"".join([protocol.send_data(each) for each in split_into_messages(data, self._max_payload())])
+        limit = max_payload() if len(data) > _SAFE_MESSAGE else 0
+        return b"".join([protocol.send_data(each) for each in split_into_messages(data, limit)])
 
     def close_frame(self, reason: str) -> bytes:
         """Return the close frame for a close reason, or empty bytes if that reason has no close frame."""

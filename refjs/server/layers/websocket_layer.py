@@ -132,7 +132,7 @@ class WebSocketLayer(Layer):
     def write(self, data: bytes) -> None:
         """Write ``data`` as WebSocket messages."""
         if self._frames is not None and not self._closed:
-            self.write_raw(self._frames.encode_message(data))
+            self.write_raw(self._frames.encode_message(data, self.find_announced_limit))
 
     def _read_frames(self, frames: Frames, data: bytes) -> None:
         assert self._upper is not None, "frames are read only after the upgrade has completed"

@@ -10,7 +10,7 @@ from refjs.core.account.connection_kind import ConnectionKind, TlsState
 from refjs.core.engine.events import HubReached, LeafOpened, LeafReceived, TlsEstablished
 from refjs.core.engine.leaf_options import LeafRemoteOptions
 from refjs.core.types.units import Nanos
-from refjs.core.wire.leaf import InfoGiven, LeafOperation, LeafParser
+from refjs.core.wire.leaf import HUB_PAYLOAD_MAX, InfoGiven, LeafOperation, LeafParser
 from refjs.core.wire.leaf_info import LeafInfo, parse_info
 from refjs.server.connection import Host, SocketConnection
 
@@ -21,25 +21,15 @@ class _LeafSocket(SocketConnection):
     def __init__(self, host: Host) -> None:
         super().__init__(host)
         self._parser = LeafParser(host.max_payload)
-        self._unparsed = 0
-        """The bytes that the parser has received since the last turn."""
 
     def apply_current_limits(self) -> None:
         self._parser.max_payload = self._host.max_payload
 
     def _parse(self, data: bytes) -> list[LeafOperation]:
-        self._unparsed += len(data)
         return [] if self._closing else self._parser.feed(data)
 
     def _forward(self, operations: list[LeafOperation]) -> None:
-        size, self._unparsed = self._unparsed, 0
         self._host.turn(LeafReceived(self._conn, operations))
-        if self._await_drained_backlog(size, self._resume_after_drain):
-            self._transport.pause_reading()
-
-    def _resume_after_drain(self) -> None:
-        if not self._closing:
-            self._transport.resume_reading()
 
 
 @final
@@ -87,6 +77,11 @@ class HubConnection(_LeafSocket):
         self._retry_after: Nanos = 0
         self._joined = False
         self._early: list[LeafOperation] = []
+        self.apply_current_limits()
+
+    def apply_current_limits(self) -> None:
+        least = 0 if self._settings.imitates_release else HUB_PAYLOAD_MAX
+        self._parser.max_payload = max(self._host.max_payload, least)
 
     def greet(self, tls: TlsState | None) -> None:
         """Do nothing, because a leaf node must wait for the hub's INFO before it sends anything."""

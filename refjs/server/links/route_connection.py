@@ -6,7 +6,7 @@ import asyncio
 import socket
 import sys
 from abc import abstractmethod
-from collections.abc import Callable
+from collections import deque
 from contextlib import suppress
 from typing import Final, Protocol, assert_never, final
 
@@ -32,13 +32,9 @@ from refjs.core.cluster.routes.messages import PeerMessage
 from refjs.core.cluster.routes.table import DUPLICATE
 from refjs.core.engine.cluster_state import RouteView
 from refjs.core.types.log_line import Level
-from refjs.core.types.units import SECOND, Nanos
+from refjs.core.types.units import Nanos
 from refjs.server.connection import Host, SocketConnection
-from refjs.server.links.route_window import Ping, RouteWindow
 
-_OUTPUT_FULL: Final = 8 << 20
-"""The size of the write buffer above which the broker delivers no stored messages over the route."""
-_CONGESTED_BYTES: Final = (3, 4)
 _ANSWER_SECONDS: Final = 5.0
 _SHORT_WRITE: Final = 4096
 _RETRANSMITS: Final = 2
@@ -90,9 +86,8 @@ class RouteConnection(SocketConnection):
         self.address = ""
         """The ``host:port`` address that was dialed, or an empty string for an inbound route."""
         self.started = self.heard = self.active = host.now()
-        self._window = RouteWindow()
-        self._awaited: Ping | None = None
-        """The latest PING for whose answer a publisher was paused."""
+        self._pings: deque[Nanos] = deque()
+        """The times at which the unanswered PINGs were sent."""
         self.rtt: Nanos = 0
         self.in_msgs = self.out_msgs = self.in_bytes = self.out_bytes = 0
         self._gathered: list[bytes] | None = None
@@ -153,8 +148,8 @@ class RouteConnection(SocketConnection):
             case RoutePing():
                 self.send(frames.PONG)
             case RoutePong():
-                if (ping := self._window.confirm_ping()) is not None:
-                    self.rtt = self.heard - ping.sent_at
+                if self._pings:
+                    self.rtt = self.heard - self._pings.popleft()
             case HelloUpdate():
                 if self.joined and self.theirs is not None and operation.hello.server_id == self.theirs.server_id:
                     self.theirs = operation.hello
@@ -208,10 +203,7 @@ class RouteConnection(SocketConnection):
             self._gathered.append(data)
             return
         self.send(data)
-        if not outgoing.is_only_raft:  # Raft has its own flow control.
-            if self._window.add_bytes(len(data)):
-                self.ping()
-        elif self._gathered is None:
+        if outgoing.is_only_raft and self._gathered is None:
             self._gathered = []
             asyncio.get_running_loop().call_soon(self._end_gathering)
 
@@ -232,34 +224,12 @@ class RouteConnection(SocketConnection):
         self._write_gathered()
         super().close(reason, retry_after)
 
-    def _find_output_limit(self) -> int:
-        return _OUTPUT_FULL
-
     def _name_route_peer(self) -> str:
-        return "" if self.theirs is None else self.theirs.name
-
-    def is_window_full(self) -> bool:
-        """Return whether the peer has so many unread messages that their publishers must be paused."""
-        return self._window.is_full() and not self._closing
-
-    def await_peer_reading(self) -> Callable[[], bool]:
-        """Return a function that tells whether a paused publisher must still wait. The write deadline ends the wait."""
-        ping = self._window.find_awaited_ping()
-        if ping is not self._awaited:
-            self._awaited, seconds = ping, self._settings.limits.write_deadline / SECOND
-            asyncio.get_running_loop().call_later(seconds, self._close_if_unanswered, ping)
-        return ping.is_awaited
-
-    def _close_if_unanswered(self, ping: Ping) -> None:
-        if ping.is_awaited():
-            self._close_for_write_deadline(self._window.count_unread_bytes())
-
-    def ended(self, reason: str) -> None:
-        self._window.release_publishers()
+        return self.theirs.name if self.theirs is not None and self.joined else ""
 
     def ping(self) -> None:
         """Send a PING to the peer."""
-        self._window.add_ping(self._cluster.now())
+        self._pings.append(self._cluster.now())
         self.send(frames.PING)
 
     def is_peer_acking_tcp(self) -> bool:
@@ -275,18 +245,6 @@ class RouteConnection(SocketConnection):
         """Abort the connection without flushing the write buffer."""
         self._mark_closing(reason)
         self._transport.abort()
-
-    def _throttle_if_peer_is_slow(self, waiting: int) -> None:
-        """Throttle publishers if the peer is reading the route too slowly.
-
-        A slow route is closed if it misses the write deadline, but not if its write buffer exceeds ``max_pending``.
-        Routes are exempt from ``max_pending`` because a peer cannot get dropped messages from any other source.
-        """
-        part, whole = _CONGESTED_BYTES
-        if waiting * whole > self._settings.limits.max_pending * part:
-            self._host.congested = True
-        if self._watch is None:
-            self._start_write_deadline_timer()
 
 
 @final

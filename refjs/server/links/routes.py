@@ -20,15 +20,12 @@ from refjs.core.cluster.routes.events import (
     PeerFound,
     PeerLost,
     PeersReceived,
-    SendPeer,
 )
 from refjs.core.cluster.routes.hello import Hello, duplicate_name_error, incompatibility_reason
 from refjs.core.cluster.routes.messages import PeerMessage
 from refjs.core.cluster.routes.table import DUPLICATE, PING_INTERVAL, RouteTable, count_configured_peers, is_route_stale
 from refjs.core.engine.cluster_state import RouteView
-from refjs.core.engine.congestion import Congestion
 from refjs.core.engine.events import Effect, Event
-from refjs.core.engine.router import RouteTo
 from refjs.core.types.log_line import Level
 from refjs.core.types.rule_set import REQUIRED_RULES
 from refjs.core.types.units import SECOND, ConnId, Nanos, ServerId
@@ -51,7 +48,7 @@ from refjs.server.listen import (
     split_address,
 )
 from refjs.server.machine.descriptors import RejectedConnection
-from refjs.server.paused_publishers import PausedPublishers
+from refjs.support.write_buffers import WriteBuffers
 
 _REPEATED: Final[Nanos] = 60 * SECOND
 _FIRST_ATTEMPTS_SECONDS: Final = 0.5
@@ -110,7 +107,6 @@ class Routes:
         self._all_tried = asyncio.Event()
         self._announced = Endpoints()
         self.settings = current.routes
-        self.stalled_clients = 0
         self.announce: Callable[[Endpoints], None] = lambda _: None
         """A callback that runs whenever the cluster name or the advertised URLs change."""
 
@@ -225,9 +221,6 @@ class Routes:
             route = self._table.routes.get(peer)
             if route is not None:
                 route.send_to_peers(outgoing)
-                # Raft has its own flow control, and a slow follower must not hold up a stream's publishers.
-                if route.is_window_full() and _routes_message_to(peer, effects):
-                    self._node.congestion.persists = route.await_peer_reading()
         return here
 
     def stop_advertising(self) -> Endpoints:
@@ -253,28 +246,18 @@ class Routes:
     # -- called by connections (``refjs.server.connection.Host``) --------------------------------------------------
 
     @property
-    def congested(self) -> bool:
-        """Whether publishers should be throttled."""
-        return self._node.congested
-
-    @congested.setter
-    def congested(self, value: bool) -> None:
-        self._node.congested = value
-
-    @property
-    def congestion(self) -> Congestion:
-        """The full backlog to which the latest turn has added, if any."""
-        return self._node.congestion
-
-    @property
-    def paused_publishers(self) -> PausedPublishers:
-        """The connections that wait for a backlog to drain."""
-        return self._node.paused_publishers
+    def write_buffers(self) -> WriteBuffers:
+        """The connections whose write buffers are not empty."""
+        return self._node.write_buffers
 
     @property
     def max_payload(self) -> int:
         """The maximum size of a published message, in bytes."""
         return self._node.max_payload
+
+    def find_announced_limit(self, _conn: ConnId) -> int:
+        """Return the server's ``max_payload``, because a route has no limit of its own."""
+        return self.max_payload
 
     def turn(self, event: Event) -> None:
         """Pass an event to this server's event loop for processing."""
@@ -488,9 +471,3 @@ class Routes:
                 route.ping()
         self._bootstrap_and_notify_peers()
         self._watch = asyncio.get_running_loop().call_later(interval / SECOND, self._ping_peers_and_close_stale)
-
-
-def _routes_message_to(peer: str, effects: Sequence[NodeEffect]) -> bool:
-    return any(
-        isinstance(each, SendPeer) and each.peer == peer and isinstance(each.message, RouteTo) for each in effects
-    )

@@ -11,7 +11,6 @@ from typing import Final, final
 import refjs
 from refjs.core.engine.cluster_state import RemoteView, RouteView
 from refjs.core.engine.process_info import ProcessFigures, ServerFacts
-from refjs.core.types.units import ConnId
 
 _STATM: Final = Path("/proc/self/statm")
 _SAMPLE_SECONDS: Final = 1.0
@@ -30,16 +29,10 @@ def format_build_version() -> str:
 
 @final
 class Gauges:
-    """The implementation of the core's ``Process`` interface for the current process.
+    """The implementation of the core's ``Process`` interface for the current process."""
 
-    The callback ``pending`` returns the size of a connection's write buffer. The callback ``stalled`` returns how many
-    times the server has throttled a publisher.
-    """
-
-    def __init__(self, facts: ServerFacts, pending: Callable[[ConnId], int], stalled: Callable[[], int]) -> None:
+    def __init__(self, facts: ServerFacts) -> None:
         self._facts = facts
-        self._pending = pending
-        self._stalled = stalled
         self.routes: Callable[[], list[RouteView]] = list
         """A callback that returns the monitoring data for the cluster routes."""
         self.remotes: Callable[[], list[RemoteView]] = list
@@ -64,13 +57,7 @@ class Gauges:
 
     def figures(self) -> ProcessFigures:
         """Return the current memory usage, CPU usage, request counts and stall count."""
-        return ProcessFigures(
-            resident(), self._sample_cpu_usage(), dict(self._requests), self._stalled(), self.closed_listeners
-        )
-
-    def pending(self, conn: ConnId) -> int:
-        """Return the number of bytes in a connection's write buffer."""
-        return self._pending(conn)
+        return ProcessFigures(resident(), self._sample_cpu_usage(), dict(self._requests), self.closed_listeners)
 
     def _sample_cpu_usage(self) -> int:
         """Return the CPU usage of this process since the previous sample, in tenths of a percent."""

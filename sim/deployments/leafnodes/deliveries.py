@@ -13,7 +13,7 @@ from typing import NamedTuple, final
 from refjs.core.types.units import Nanos
 from sim.checkers.evidence import Evidence
 from sim.checkers.verdict import Finding, Verdict, format_violation, verdict_from_findings
-from sim.histories.records import CrossingsChecked
+from sim.histories.scenario_checks import CrossingsChecked
 
 
 class Subscriber(NamedTuple):

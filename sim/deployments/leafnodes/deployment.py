@@ -2,27 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from functools import partial
 from typing import Final, final
 
 from refjs.core.broker.leafnodes.loop_detection import ERROR_TEXT
-from refjs.core.engine.announcement import Announcement
-from refjs.core.engine.events import Announced
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.core.wire import client as wire
 from refjs.core.wire.client import ClientParser, MsgReceived, PingReceived
 from sim.checkers.verdict import Finding, format_violation
 from sim.deployments.leafnodes.deliveries import DeliveryChecker, Published, Subscriber
+from sim.deployments.leafnodes.hosts import SiteHosts
 from sim.deployments.leafnodes.servers import SiteServer
-from sim.deployments.routes import MemberEvent, RoutePort
+from sim.deployments.routes import RoutePort
 from sim.histories.history import History
-from sim.histories.records import CrossingsChecked, Quieted
+from sim.histories.records import Quieted
+from sim.histories.scenario_checks import CrossingsChecked
 from sim.plans.actions import Action
 from sim.plans.plan import BadPlanError
 from sim.world.network import MILLION, Network
-from sim.world.server import ProcessState, Server
-from sim.world.settings import Settings
+from sim.world.server import ProcessState
 from sim.world.setup import Setup
 from sim.world.world import World
 
@@ -80,11 +78,8 @@ class _Client:
 
 
 @final
-class LeafDeployment:
+class LeafDeployment(SiteHosts):
     """The first three servers are the hub, the next three are a leaf cluster, and the others are standalone leaves."""
-
-    clients: Final[tuple[str, ...]] = ()
-    consumers: Final[tuple[str, ...]] = ()
 
     def __init__(
         self, world: World, network: Network, history: History, setup: Setup, actions: tuple[Action, ...]
@@ -101,6 +96,7 @@ class LeafDeployment:
             cluster = ("hub", "leaf", name)[min(index // CLUSTER_SIZE, 2)]
             self._servers[name] = SiteServer(world, network, name, cluster, ports)
         servers = list(self._servers.values())
+        super().__init__(servers)
         for server in servers:
             server.peers = [each for each in servers if each.cluster == server.cluster and each is not server]
             server.leaves.hubs = [] if server.cluster == "hub" else [hub.leaves for hub in servers[:CLUSTER_SIZE]]
@@ -169,37 +165,6 @@ class LeafDeployment:
         findings += self.checker.violations[:_FINDINGS_MAX]
         self._history.add(CrossingsChecked(self._world.now, self.checker.crossings, tuple(findings)))
 
-    def undone(self) -> list[str]:
-        """Return nothing, because the clients need no setup."""
-        return []
-
     def unseed(self) -> int:
         """Return a checksum of the servers' random numbers and of the deliveries."""
         return (self.checker.crossings + sum(each.rng.below(MILLION) for each in self._servers.values())) % MILLION
-
-    # -- faults (``sim.faults.targets.Deployment``) ---------------------------------------------------------------
-
-    @property
-    def hosts(self) -> Sequence[Server[MemberEvent]]:
-        """All servers."""
-        return [server.host for server in self._servers.values()]
-
-    def retire(self, server: str) -> None:
-        """Put a server into lame duck mode."""
-        self._servers[server].host.receive(Announced(Announcement(lame_duck=True)))
-
-    def leader(self) -> str | None:
-        """Return None, because these servers have no Raft groups."""
-        return None
-
-    def step_down(self) -> None:
-        """Do nothing, because these servers have no Raft groups."""
-
-    def reshape(self, members: tuple[str, ...]) -> None:
-        """Do nothing, because these servers have no Raft groups."""
-
-    def configure(self, server: str, settings: Settings) -> None:
-        """Do nothing, because the settings concern JetStream."""
-
-    def reinstall(self, server: str, release: str) -> None:
-        """Do nothing, because the releases differ only in JetStream."""

@@ -8,7 +8,7 @@ from typing import final
 import pytest
 
 from refjs.core.broker.broker import Broker
-from refjs.core.engine.events import DiskFailed, DiskSynced, Effect, Event, Stopping, SyncDisk
+from refjs.core.engine.events import DiskFailed, DiskSynced, Effect, Event, ReadingChanged, Stopping, SyncDisk
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.types.rng import Rng
 from refjs.core.wire import client as wire
@@ -31,6 +31,7 @@ class SlowServer(Driver[Broker, str]):
         self.disk = SimDisk(World(1), Rng(1))
         super().__init__(Broker(BrokerOptions(), now=EPOCH, seed=1, disk=self.disk), EPOCH)
         self.tickets: list[int] = []
+        self.pauses: list[bool] = []
         self._parser, self._messages = ClientParser(), list[MsgReceived]()
         self.conn = self.next_conn()
         self.accept("client")
@@ -38,6 +39,7 @@ class SlowServer(Driver[Broker, str]):
 
     def _step_broker(self, event: Event) -> list[Effect]:
         effects = super()._step_broker(event)
+        self.pauses += [each.is_paused for each in effects if isinstance(each, ReadingChanged)]
         self.tickets += [each.ticket for each in effects if isinstance(each, SyncDisk)]
         return [each for each in effects if not isinstance(each, SyncDisk)]
 
@@ -187,18 +189,15 @@ def test_message_loop_pauses_although_each_hop_has_its_own_turn(name: str) -> No
 
 
 def test_publisher_is_paused_while_the_disk_lags(server: SlowServer) -> None:
-    """The embedder learns of the backlog during a slow fsync, and the backlog drains with the next one."""
-    congestion = server.broker.engine.router.congestion
+    """The embedder is told to stop reading during a slow fsync, and to read again after the next one."""
     for _ in range(4):
         server.publish("s", body=bytes(1 << 20))
-    assert congestion.persists is None
+    assert server.pauses == []
     for _ in range(4):
         server.publish("s", body=bytes(1 << 20))
-    persists = server.broker.engine.router.congestion.persists
-    assert persists is not None
-    assert persists()
+    assert server.pauses == [True]
     server.finish_fsyncs()
-    assert not persists()
+    assert server.pauses == [True, False]
 
 
 def test_consumer_that_no_restart_keeps_is_created_at_once(server: SlowServer) -> None:

@@ -8,8 +8,8 @@ from typing import Final
 
 import pytest
 
-from refjs.core.cluster.groups import group
 from refjs.core.cluster.routes.messages import GroupMessage
+from refjs.core.engine.options import FlowLimits
 from refjs.core.raft.messages import AppendEntries
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.units import MILLISECOND, SECOND
@@ -22,8 +22,13 @@ BODY: Final = bytes(MIB)
 
 @pytest.fixture
 def net() -> ClusterNet:
+    """Return a cluster with the default limits."""
+    return start_cluster(FlowLimits())
+
+
+def start_cluster(limits: FlowLimits) -> ClusterNet:
     """Return a cluster with the streams ``S`` and ``T``, which have three replicas and the leader ``n1``."""
-    net = cluster()
+    net = cluster(broker_options={"flow": limits})
     for name in "ST":
         net.connect("n1").api(f"STREAM.CREATE.{name}", {"name": name, "subjects": [name.lower()], "num_replicas": 3})
         net.crown("n1", f"/{name}-")
@@ -32,11 +37,10 @@ def net() -> ClusterNet:
 
 
 def publish(net: ClusterNet, client: Client, subject: str = "s") -> Callable[[], bool] | None:
-    """Publish a large message, and return the backlog for which a server would then pause the client."""
-    congestion = net.nodes[client.server].broker.engine.router.congestion
-    congestion.persists = None
+    """Publish a large message. If that pauses the client, return a function that tells whether it still is."""
+    connection = net.nodes[client.server].broker.engine.router.connections[client.conn]
     client.ask(subject, BODY)
-    return congestion.persists
+    return (lambda: connection.is_paused) if connection.is_paused else None
 
 
 def drop_appends(net: ClusterNet, *followers: str) -> None:
@@ -66,7 +70,7 @@ def test_publisher_is_paused_until_the_backlog_has_drained(net: ClusterNet, serv
         net.run(10 * MILLISECOND)
     assert persists is not None
     assert persists()
-    assert publish(net, client, "t") is None
+    assert publish(net, net.connect(server), "t") is None
     drop_appends(net)
     assert net.run_until(lambda: not persists(), 5 * SECOND)
 
@@ -97,11 +101,20 @@ def test_silent_follower_pauses_nobody_and_is_sent_a_bounded_window(net: Cluster
     assert sum(len(entry.data) for each in sent if isinstance(each, AppendEntries) for entry in each.entries) < 5 * MIB
 
 
-def test_publisher_that_is_not_paused_is_refused(net: ClusterNet, monkeypatch: pytest.MonkeyPatch) -> None:
-    """An older server ignores the leader's note, so the backlog has a hard limit too."""
-    if group.__file__ is None or not group.__file__.endswith(".py"):
-        pytest.skip("the compiled core has no variable for the limit")
-    monkeypatch.setattr(group, "_BACKLOG_MAX", 5 * MIB)
+def test_publisher_is_paused_until_the_peer_has_read_its_requests(net: ClusterNet) -> None:
+    """An empty write buffer proves nothing, because the kernels can hold more than a leader's whole backlog."""
+    client, net.latency = net.connect("n2"), SECOND // 2
+    assert [publish(net, client) for _ in range(3)] == [None] * 3
+    is_paused = publish(net, client) or publish(net, client)
+    assert is_paused is not None
+    net.run(SECOND // 2)
+    assert is_paused()
+    assert net.run_until(lambda: not is_paused(), 3 * SECOND)
+
+
+def test_publisher_that_is_not_paused_is_refused() -> None:
+    """A leaf node or an older server is not paused, so the backlog has a hard limit too."""
+    net = start_cluster(FlowLimits(held_bytes=5 * MIB // 2))
     client = net.connect("n1")
     inboxes = [client.ask("s", BODY) for _ in range(6)]
     net.run(SECOND)

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from refjs.core.cluster.groups.group import Group, GroupLog
+from refjs.core.engine.options import FlowLimits
 from refjs.core.raft.config import RaftConfig, RaftRules
 from refjs.core.raft.durable_state import NullStore, Recovered
 from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, InstallSnapshot, Members, Snapshot
 from refjs.core.raft.node import Raft
+from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import SECOND, ServerId
 
@@ -29,7 +31,13 @@ class CountingCodec:
 
 
 def opened(codec: CountingCodec, *peers: ServerId) -> tuple[Group, GroupLog[str]]:
-    group = Group("g", Raft.start(RaftConfig(A, peers, rules=LAZY), NullStore(), Recovered(), Rng(1), 0), [])
+    group = Group(
+        "g",
+        Raft.start(RaftConfig(A, peers, rules=LAZY), NullStore(), Recovered(), Rng(1), 0),
+        [],
+        Sizes(),
+        FlowLimits(),
+    )
     group.raft.advance(9 * SECOND)
     group.ready()
     return group, GroupLog(group, codec)

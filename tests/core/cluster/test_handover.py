@@ -17,10 +17,10 @@ from refjs.core.account.config import (
     UserConfig,
 )
 from refjs.core.cluster.clients.handover import DRAIN_TIMEOUT, PAUSE_TIMEOUT, REPLY_TIMEOUT
-from refjs.core.cluster.clients.paused_input import BYTES_MAX
 from refjs.core.cluster.routes.events import Retiring
 from refjs.core.cluster.routes.messages import GroupMessage, HandoverNotice, HandoverStage, PeerMessage
 from refjs.core.engine.events import ConnectionOpened
+from refjs.core.engine.options import FlowLimits
 from refjs.core.types.units import MILLISECOND, SECOND, ConnId
 from tests.support.cluster_net import LATENCY, Client, ClusterNet, cluster
 
@@ -242,7 +242,7 @@ def test_handover_pause_ends_if_too_much_input_is_queued(net: ClusterNet) -> Non
     _pause(net, HandoverStage.RESUME)
     net.run(100 * MILLISECOND)
     assert client.store("s.x", timeout=100 * MILLISECOND) is None
-    for _ in range(BYTES_MAX >> 20):
+    for _ in range(FlowLimits().held_bytes // 2 >> 20):
         client.pub("nobody", bytes(1 << 20))
     assert client.store("s.x", timeout=100 * MILLISECOND)["seq"] == 7
 

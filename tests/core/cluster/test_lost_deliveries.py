@@ -11,6 +11,7 @@ from typing import Final
 import pytest
 
 from refjs.core.cluster.routes.messages import ReplicaNote
+from refjs.core.engine.events import OutputChanged
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.testing.virtual import VirtualServer
@@ -121,13 +122,12 @@ def test_delivery_in_a_write_buffer_is_not_confirmed(*, is_local: bool, drains: 
         client.sub("out")
     other = net.connect(net.followers(STREAM)[1])
     net.run(SECOND)
-    buffers = net.nodes[client.server].broker.engine.receipts.buffers
-    buffers.count_unwritten = lambda _conn: 10
+    net.step(client.server, OutputChanged(client.conn, unwritten=10))
     other.store("S", b"x")
     net.run(9 * SECOND)
     assert other.api("STREAM.INFO.S")["state"]["messages"] == 1
     if drains:
-        buffers.count_unwritten = lambda _conn: 0
+        net.step(client.server, OutputChanged(client.conn))
     else:
         net.stop(client.server)
         other.sub("out")
@@ -143,10 +143,11 @@ def test_checkpoint_of_a_standalone_server_keeps_an_unconfirmed_delivery() -> No
     config = {"durable_name": "C", "ack_policy": "none", "deliver_subject": "out"}
     request(server, b"$JS.API.CONSUMER.CREATE.S.C", {"stream_name": "S", "config": config})
     request(server, b"S", "x")
-    server.broker.engine.receipts.buffers.count_unwritten = lambda _conn: 10
     deliveries = []
-    for _ in range(3):
+    for start in range(3):
         client = server.connect()
+        if start == 0:
+            server.turn(OutputChanged(client.conn, unwritten=10))
         client.send(b"CONNECT {}\r\nSUB out 1\r\n")
         server.advance(20 * SECOND)
         deliveries.append(client.receive().count(b"$JS.ACK.S.C.1.1.1."))

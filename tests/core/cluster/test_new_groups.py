@@ -7,7 +7,8 @@ from functools import partial
 
 import pytest
 
-from refjs.core.cluster.groups.logs import GROUPS_MAX, META, EarlyVotes
+from refjs.core.cluster.groups.early_messages import GROUPS_MAX, EarlyVotes
+from refjs.core.cluster.groups.logs import META
 from refjs.core.cluster.routes.messages import GroupMessage, PeerMessage
 from refjs.core.raft.config import RaftRules
 from refjs.core.raft.messages import RequestVote, VoteReply

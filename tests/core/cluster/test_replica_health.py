@@ -9,11 +9,13 @@ import pytest
 
 from refjs.core.cluster.groups.group import Group
 from refjs.core.cluster.groups.replica_health import ReplicaHealth
+from refjs.core.engine.options import FlowLimits
 from refjs.core.raft.config import RaftConfig
 from refjs.core.raft.durable_state import HardState, NullStore, Recovered
 from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, InstallSnapshot, Members, Snapshot
 from refjs.core.raft.node import Raft
 from refjs.core.storage.disk import DiskError
+from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import SECOND, ServerId
 from tools.tidy import ROOT
@@ -34,7 +36,7 @@ def started(*, damage: str = "", alone: bool = False) -> Group:
     """Return the group of a server that has started with one entry on its disk."""
     config = RaftConfig(ME, (ME,) if alone else (ME, OTHER))
     recovered = Recovered(HardState(1), entries=HELD, fresh=False, damage=damage)
-    group = Group("g", Raft.start(config, NullStore(), recovered, Rng(1), 0), [])
+    group = Group("g", Raft.start(config, NullStore(), recovered, Rng(1), 0), [], Sizes(), FlowLimits())
     sync(group)
     return group
 

@@ -66,7 +66,7 @@ def test_outgoing_frame_is_compressed_only_if_negotiated(body: bytes, compressed
 def test_large_output_is_split_into_messages_that_clients_accept(compressed: bool) -> None:  # noqa: FBT001 (pytest passes it)
     """nats.go closes the connection if a frame with a 64-bit length exceeds eight times ``max_payload``."""
     body = random.Random(1).randbytes(200_000)
-    encoded = Frames(compressed=compressed, max_payload=lambda: 1024).encode_message(body)
+    encoded = Frames(compressed=compressed, max_payload=lambda: 1 << 20).encode_message(body, lambda: 1024)
     sent = frames(encoded)
     assert b"".join(payload for _, payload in sent) == body
     assert {first for first, _ in sent} == {0xC2 if compressed else 0x82}

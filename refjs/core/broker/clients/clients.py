@@ -49,6 +49,8 @@ class Clients:
     def __init__(self, engine: Engine, authenticator: Authenticator) -> None:
         self._engine = engine
         self._router = engine.router
+        self._flow = engine.flow
+        self._flow.handle_input = self._handle_postponed_input
         self.logins = Logins(engine, authenticator)
         self._guard = Refusals(engine)
         self._timers: dict[ConnId, Timer] = {}
@@ -125,9 +127,16 @@ class Clients:
 
     def close(self, conn: ConnId, reason: str) -> None:
         """Close a connection and remove its subscriptions, keeping its statistics for monitoring."""
-        connection = self._router.connections.pop(conn, None)
+        connection = self._router.connections.get(conn)
         if connection is None:
             return
+        connection.ended = True
+        if connection.unhandled:  # A client may close right behind a publish.
+            operations, connection.unhandled = connection.unhandled, []
+            self._handle_postponed_input(conn, operations)
+        del self._router.connections[conn]
+        if connection.output is not None:
+            self._engine.outputs.discard(connection.output)
         self.closed.add(connection, reason, self._engine.now)
         if self._router.observer is not None:
             self._router.observer.on_connection_closed(connection, reason)
@@ -177,6 +186,10 @@ class Clients:
         connection = self._router.connections.get(conn)
         if connection is None:
             return
+        flow = self._flow
+        if connection.unhandled:
+            flow.postpone_input(connection, operations)
+            return
         self._router.dirty.append(connection)
         self._router.speaker = connection
         # If a reload revoked some of the client's subscriptions, send those errors before any other reply.
@@ -188,6 +201,9 @@ class Clients:
         for index, operation in enumerate(operations):
             if connection.closing:
                 return
+            if flow.replied > flow.replies_max and not connection.ended:
+                flow.postpone_input(connection, operations[index:])
+                break
             if observer is not None:
                 observer.on_client_operation(connection, operation)
             if isinstance(operation, Message):
@@ -202,6 +218,11 @@ class Clients:
         if connection.in_msgs != received:
             connection.active = self._engine.now
 
+    def _handle_postponed_input(self, conn: ConnId, operations: list[Operation]) -> None:
+        speaker = self._router.speaker
+        self.receive(conn, operations)
+        self._router.speaker = speaker
+
     def finish_password_login(self, conn: ConnId, *, matches: bool) -> None:
         """Complete a login after its password hash has been checked."""
         granted = self.logins.pop_pending_login_result(conn)
@@ -214,9 +235,7 @@ class Clients:
         if connection is not None:
             held = self.logins.decide(connection, verdict)
             if held:
-                speaker = self._router.speaker
-                self.receive(conn, held)
-                self._router.speaker = speaker
+                self._handle_postponed_input(conn, held)
 
     def _handle_operation(self, connection: Connection, operation: Operation) -> None:
         match operation:
@@ -398,6 +417,8 @@ class Clients:
         """Send a PING, or close the connection as stale if too many PINGs are unanswered (PRO-LIV-001)."""
         engine = self._engine
         self._router.dirty.append(connection)
+        if connection.is_paused:  # Its answer may be among the input that the server does not read.
+            connection.pings_out = 0
         if connection.pings_out >= engine.options.ping_max:
             connection.close_with_error(STALE)
             return

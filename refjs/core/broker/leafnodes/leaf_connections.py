@@ -108,6 +108,8 @@ class LeafConnections:
         connection = self._connections.pop(conn, None)
         if connection is None:
             return
+        if connection.output is not None:
+            self._engine.outputs.discard(connection.output)
         link = self.links.pop(conn, None)
         remote = self._remotes.pop(conn, None)
         self._held.pop(conn, None)
@@ -166,6 +168,7 @@ class LeafConnections:
         if connection is None:
             return
         self._router.dirty.append(connection)
+        connection.pings_out = 0  # On a slow link, the answer to a PING can be minutes behind.
         for operation in operations:
             if not isinstance(operation, LeafMessage):  # Consecutive messages are stored and acknowledged as a batch.
                 self._router.deliver_server_messages()
@@ -207,7 +210,6 @@ class LeafConnections:
             case Ping():
                 connection.out.append(encode.PONG)
             case Pong():
-                connection.pings_out = 0
                 connection.record_rtt(self._engine.now - connection.pinged)
             case Violation():
                 connection.close_with_error(operation.text)
@@ -336,6 +338,7 @@ class LeafConnections:
         neighbour.cluster = info.cluster
         neighbour.domain = info.domain
         neighbour.protocol = info.protocol
+        neighbour.max_payload = 0 if self._engine.options.flow.imitates_release else event.info.max_payload
         neighbour.account = info.account
         neighbour.is_hub = not event.remote.is_hub
         neighbour.isolated = event.remote.isolate
@@ -484,12 +487,12 @@ class LeafConnections:
         The connection is closed if its login timed out, its credentials expired or too many PINGs are unanswered.
         """
         self._router.dirty.append(connection)
-        ends = _credentials_expiry(connection)
+        ends, options = _credentials_expiry(connection), self._engine.options
         if connection.id not in self.links:
             connection.close_with_error("Authentication Timeout")
         elif ends is not None and ends <= self._engine.now:
             connection.close_with_error("User Authentication Expired")
-        elif connection.pings_out >= (self._engine.options.leaf.ping_max or self._engine.options.ping_max):
+        elif connection.pings_out >= (options.leaf.ping_max or options.ping_max) and not connection.is_paused:
             connection.close_with_error(STALE)
         else:
             self.send_ping_and_reschedule(connection)

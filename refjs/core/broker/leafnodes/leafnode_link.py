@@ -40,7 +40,7 @@ _TRACING_PROTOCOL: Final = 2
 class Neighbour:
     """The remote server of a leaf node connection."""
 
-    __slots__ = ("account", "cluster", "domain", "is_hub", "isolated", "name", "protocol", "server_id")
+    __slots__ = ("account", "cluster", "domain", "is_hub", "isolated", "max_payload", "name", "protocol", "server_id")
 
     def __init__(self, name: str, server_id: str) -> None:
         self.name = name
@@ -48,6 +48,8 @@ class Neighbour:
         self.cluster = ""
         self.domain = ""
         self.protocol = 0
+        self.max_payload = 0
+        """The size above which the remote server would close the connection, or 0 if that is unknown."""
         self.account = ""
         """The name of the remote account, if the remote server has reported it."""
         self.is_hub = False
@@ -182,7 +184,14 @@ class LeafLink(AccountLink):
         return self.outgoing.allows_subject(subject)
 
     def forward_message(self, message: Message, queues: list[bytes]) -> None:
-        reply = message.reply
+        reply, output = message.reply, self.connection.output
+        is_too_large = 0 < self.neighbour.max_payload < len(message.body)
+        if is_too_large or (output is not None and output.is_overflowing()):
+            from refjs.core.engine import undeliverable  # noqa: PLC0415 - rarely needed
+
+            refuse = undeliverable.refuse_for_size if is_too_large else undeliverable.refuse_for_full_link
+            refuse(self._engine, self._account, message, self.remote_name)
+            return
         if message.subject != message.target and reply.startswith(_ACKS):
             # Append the message's original subject to the ack subject, for the remote server to restore (LEAF-MSG-003).
             reply = reply + _ORIGINALLY + message.subject

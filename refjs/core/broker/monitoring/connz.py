@@ -248,8 +248,8 @@ def _uptime(connection: _Shown, source: PageSource) -> Nanos:
     return _close_time_or_now(connection, source) - connection.started
 
 
-def _pending_bytes(connection: _Shown, source: PageSource) -> int:
-    return 0 if isinstance(connection, ClosedConnection) else source.process.pending(connection.id)
+def _pending_bytes(connection: _Shown, _source: PageSource) -> int:
+    return 0 if isinstance(connection, ClosedConnection) or connection.output is None else connection.output.unwritten
 
 
 _ORDERS: Final[dict[str, tuple[Key, bool]]] = {

@@ -35,6 +35,7 @@ _OF_ACCOUNTS: Final = ("SUBSZ", "CONNZ", "LEAFZ", "JSZ", "INFO", "STATZ", "CONNS
 _OF_ONE_SERVER: Final = ("RELOAD", "KICK", "LDM")
 _ACCOUNT_TOKEN: Final = 3
 _BAD_REQUEST: Final = 400
+_TOO_MANY: Final = 429
 _FAILED: Final = 500
 _NO_CLIENT: Final = "no such client id"
 _NO_CLIENT_OR_LEAF: Final = "no such client or leafnode id"
@@ -177,7 +178,9 @@ class SystemRequests(AccountWatcher):
             return
         if not RequestOptions(record).matches_server(self._source):
             return
-        if kind != "JSZ" or self._is_meta_leader() or not record.get_bool("leader_only"):
+        if not self._engine.flow.has_room_for_reply(account, reply):
+            self._send_error(account, reply, _TOO_MANY, "too many requests")
+        elif kind != "JSZ" or self._is_meta_leader() or not record.get_bool("leader_only"):
             self._send_page(account, reply, kind, record, page)
 
     def _send_page(self, account: Account, reply: Subject, kind: str, record: Record, page: Answer) -> None:

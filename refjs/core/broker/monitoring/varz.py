@@ -94,7 +94,7 @@ def _add_process_and_client_stats(members: Members, source: PageSource) -> None:
             members.number(f"{prefix}{whose}_bytes", size)
     members.number("slow_consumers", sums.slow_consumers)
     members.number("stale_connections", sums.stale)
-    members.number("stalled_clients", process.stalled)
+    members.number("stalled_clients", source.engine.flow.stalls)
     members.number("subscriptions", sum([len(account) for account in source.accounts()]))
     requests = [f"{quote(path)}:{process.requests[path]}" for path in sorted(process.requests)]
     members.add_raw_json("http_req_stats", "{" + ",".join(requests) + "}")

@@ -42,13 +42,13 @@ class Backpressure(NoteReceiver):
     def __init__(self, notes: Notes, broker: Broker) -> None:
         self._notes = notes
         self._broker = broker
-        self._congestion = broker.engine.router.congestion
+        self._flow = broker.engine.flow
         self.own: dict[str, Group] = {}
         self.remote: dict[str, _RemoteBacklog] = {}
 
     def report_full_backlog(self, group: Group) -> None:
         """Pause the publisher whose turn has just added to the full backlog of ``group``."""
-        self._congestion.persists = group.is_backlog_undrained
+        self._flow.backlog = group.is_backlog_undrained
         if self.own.get(group.name) is not group:
             self.own[group.name] = group
             self._notes.send(list(self._notes.peers), BACKLOG, self._encode_note(group.name, is_full=True))
@@ -73,7 +73,7 @@ class Backpressure(NoteReceiver):
         for backlog in self.remote.values():
             is_same = (backlog.leader, backlog.account) == (routed.peer, routed.account)
             if is_same and any(matches(each, routed.message.target) for each in backlog.subjects):
-                self._congestion.persists = backlog.persists
+                self._flow.backlog = backlog.persists
 
     def receive(self, sender: ServerId, topic: int, body: Reader) -> None:
         if topic != BACKLOG:

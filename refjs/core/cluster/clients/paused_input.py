@@ -25,8 +25,6 @@ from refjs.core.wire.operations import Connect
 
 type Input = Received | LeafReceived | ConnectionClosed
 
-BYTES_MAX: Final = 32 << 20
-"""The amount of delayed input at which all pauses end early."""
 _OPERATION_BYTES: Final = 256
 """The approximate memory that an operation needs in addition to its payload."""
 
@@ -101,8 +99,8 @@ class PausedInput:
             del self._accounts[scope.account]
 
     def is_full(self) -> bool:
-        """Return whether too much input is waiting."""
-        return self._size > BYTES_MAX
+        """Return whether so much input is waiting that all pauses must end early."""
+        return 2 * self._size > self._broker.options.flow.held_bytes
 
     def process_or_delay(self, event: Input, now: Nanos) -> None:
         """Pass ``event`` to the broker, except for the part that must wait."""

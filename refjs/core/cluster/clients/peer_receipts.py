@@ -58,7 +58,7 @@ class PeerReceipts:
                 self._receipts.record_answer(note.sender, number, is_lost=answer == _LOST)
 
     def _answer_when_written(self, peer: str, number: int, question: Reader) -> None:
-        def answer() -> None:
+        def answer(receipt: Receipt) -> None:
             self._send_answer(peer, number, _LOST if receipt.is_lost else _WRITTEN)
 
         receipt, account = Receipt(answer), self._accounts.get(question.text())

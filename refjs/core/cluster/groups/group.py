@@ -16,6 +16,7 @@ from refjs.core.cluster.groups.memory_streams import MemoryStreamFiles
 from refjs.core.cluster.groups.read_lease import ReadLease
 from refjs.core.cluster.groups.replica_health import ReplicaHealth
 from refjs.core.cluster.groups.replica_work import ReplicaWork
+from refjs.core.engine.options import FlowLimits
 from refjs.core.engine.timers import FAR, Timer
 from refjs.core.raft.durable_state import NO_PAST, NOBODY
 from refjs.core.raft.messages import AppendAccepted, Entry, EntryKind, Message, Peers, Snapshot
@@ -26,6 +27,7 @@ from refjs.core.replica.replica import Replica
 from refjs.core.storage.disk import DiskError, Unreadable
 from refjs.core.storage.log import TIMED_CHECKPOINT_MAX, Codec, Log
 from refjs.core.storage.segment_usage import scale_segment_size
+from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.steps import Steps
 from refjs.core.types.units import MILLISECOND, Nanos, Seq, ServerId
@@ -42,10 +44,6 @@ _LARGE_INDEX: Final = 16 << 20
 Stream logs are compacted sooner than the meta log, because a stream's snapshot holds only an index and is cheap to
 write.
 """
-_BACKLOG_FULL: Final = 4 << 20
-"""The size of a leader's unapplied proposals at which publishers are paused. They continue at half of it."""
-_BACKLOG_MAX: Final = 128 << 20
-"""The size at which publishes are refused. Only publishers that were not paused in time can reach it."""
 _PROPOSAL_OVERHEAD: Final = 256
 _APPLIED_PER_COPIED: Final = 4
 """A compaction copies the unapplied entries. It must drop at least this many times their size."""
@@ -92,7 +90,9 @@ class Group:
         "work",
     )
 
-    def __init__(self, name: str, raft: Raft, all_touched: list[Group]) -> None:  # noqa: PLR0915 - one per attribute
+    def __init__(  # noqa: PLR0915 - one per attribute
+        self, name: str, raft: Raft, all_touched: list[Group], sizes: Sizes, flow: FlowLimits
+    ) -> None:
         self.name = name
         self.raft = raft
         self.catch_up = CatchUp(raft.state)
@@ -153,7 +153,7 @@ class Group:
         """Whether this server could act as leader when the group was last processed."""
         self.lease: ReadLease | None = None
         """The lease for reads. The meta group has none, and neither has a stream of an imitated release."""
-        self.work = ReplicaWork()
+        self.work = ReplicaWork(sizes, flow)
         self._all_touched = all_touched
 
     @property
@@ -181,14 +181,15 @@ class Group:
 
     def is_backlog_undrained(self) -> bool:
         """Return whether the publishers that a full backlog has paused must still wait."""
-        return 2 * self.work.backlog_bytes > _BACKLOG_FULL and self.raft.leads() and not self.dropped
+        is_full = 2 * self.work.backlog_bytes > self.work.backlog_full or self.work.has_waiting_publishes()
+        return is_full and self.raft.leads() and not self.dropped
 
     def has_long_unapplied_tail(self) -> bool:
         """Return whether a compaction would copy too many entries to the next log file, and so should wait."""
         state = self.raft.state
         tail = state.store.size_after(state.applied)
         is_large_share = (_APPLIED_PER_COPIED + 1) * tail > state.store.entries_size
-        return tail > (_BACKLOG_FULL // 4 if is_large_share else _BACKLOG_FULL)
+        return tail > (self.work.backlog_full // 4 if is_large_share else self.work.backlog_full)
 
     def mark_damaged(self, damage: ReplicaHealth) -> bool:
         """Mark the replica's state as ``INCOMPLETE`` or ``BROKEN``. Return whether the state was intact before."""
@@ -411,8 +412,8 @@ class GroupLog[E](Log[E]):
         if index:
             group, self._own[index] = self._group, (data, entry)
             group.work.backlog_bytes += len(data) + _PROPOSAL_OVERHEAD
-            if group.work.backlog_bytes > _BACKLOG_FULL:
-                group.work.has_overfilled, self.is_overloaded = True, group.work.backlog_bytes > _BACKLOG_MAX
+            if group.work.backlog_bytes > group.work.backlog_full:
+                group.work.has_overfilled, self.is_overloaded = True, group.work.backlog_bytes > group.work.backlog_max
             group.schedule_processing()
         return index
 
@@ -435,7 +436,7 @@ class GroupLog[E](Log[E]):
         if self._own and not group.raft.leads():
             self._own, group.work.backlog_bytes = {}, 0
         if self.is_overloaded:
-            self.is_overloaded = group.work.backlog_bytes > _BACKLOG_MAX
+            self.is_overloaded = group.work.backlog_bytes > group.work.backlog_max
         return committed
 
     def _decoded(self, entry: Entry) -> E:
@@ -488,6 +489,10 @@ class GroupLog[E](Log[E]):
 
     def set_paused(self, *, is_paused: bool) -> None:
         self._group.is_paused = is_paused
+
+    def report_backlog(self, persists: Callable[[], bool]) -> None:
+        self._group.work.has_overfilled, self._group.work.has_waiting_publishes = True, persists
+        self._group.schedule_processing()
 
     def request_processing(self) -> bool:
         self._group.schedule_transfer_or_repair()

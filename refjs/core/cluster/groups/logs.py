@@ -12,6 +12,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Final, final
 
+from refjs.core.cluster.groups.early_messages import EarlyProbes, EarlyVotes
 from refjs.core.cluster.groups.group import Group, GroupLog
 from refjs.core.cluster.groups.group_bodies import open_group_bodies, open_raft_log_file, snapshot_assignment_revision
 from refjs.core.cluster.groups.memory_streams import MemoryStreamFiles
@@ -26,11 +27,12 @@ from refjs.core.cluster.routes.messages import GroupMessage, ReplicaNote
 from refjs.core.cluster.routes.roster import Roster
 from refjs.core.engine.jobs import walk_values
 from refjs.core.engine.logs import Logs, build_unreadable_log, stream_open_error_text
+from refjs.core.engine.options import FlowLimits
 from refjs.core.engine.timers import Timers
 from refjs.core.errors.table import ApiError
 from refjs.core.raft.config import RaftConfig
 from refjs.core.raft.durable_state import DiskStore
-from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, InstallSnapshot, Message, RequestVote
+from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, InstallSnapshot, Message
 from refjs.core.raft.node import Raft
 from refjs.core.replica.damaged_state import drop_lost_references
 from refjs.core.replica.entries import Adopt, GroupCodec, GroupEntry
@@ -59,12 +61,6 @@ _CLOCKS_DIFFER: Final[Nanos] = 5 * SECOND
 META: Final = "_meta_"
 """The name of the meta group, which includes all servers and replicates the JetStream metadata."""
 
-GROUPS_MAX: Final = 1_000
-"""The maximum number of Raft groups for which vote requests are buffered.
-
-Without a limit, vote requests for groups that this server has left would stay in the buffer forever.
-"""
-
 _READY_BYTES: Final = 1 << 18
 """The maximum bytes of a stream's committed entries to apply in one ``Node.step`` call.
 
@@ -79,59 +75,6 @@ The directory's name contains a dot so that it cannot clash with an account name
 
 
 @final
-class EarlyVotes:
-    """Buffers each server's latest vote request for Raft groups that are not yet open on this server.
-
-    The first candidate of a new group requests votes immediately, and a group with empty logs needs a vote from every
-    member. With the vote request buffered, a slower server can vote as soon as it has opened the group, instead of
-    waiting seconds for the next request.
-    """
-
-    def __init__(self) -> None:
-        self._waiting: dict[str, dict[ServerId, RequestVote]] = {}
-
-    def buffer_vote_request(self, group: str, message: Message) -> None:
-        """Buffer ``message`` for ``group`` if the message is a vote request."""
-        if not isinstance(message, RequestVote):
-            return
-        if group not in self._waiting and len(self._waiting) == GROUPS_MAX:
-            del self._waiting[next(iter(self._waiting))]
-        self._waiting.setdefault(group, {})[message.source] = message
-
-    def pop_vote_requests(self, group: str) -> list[RequestVote]:
-        """Return and clear the buffered vote requests for ``group``."""
-        return list(self._waiting.pop(group, {}).values()) if self._waiting else []
-
-
-@final
-class EarlyProbes:
-    """Buffers the leader's latest probe for Raft groups that are not yet open on this server.
-
-    A leader probes a new replica at once, and repeats the probe only with its next heartbeat. A buffered probe is given
-    only to an empty log, which rejects it. Its entries are therefore not needed, and an old probe can do no harm.
-    """
-
-    def __init__(self) -> None:
-        self._waiting: dict[str, AppendEntries] = {}
-
-    def buffer_probe(self, group: str, probe: AppendEntries) -> None:
-        """Buffer ``probe`` without its entries, unless an empty log would accept it."""
-        if probe.prev_index:
-            if group not in self._waiting and len(self._waiting) == GROUPS_MAX:
-                del self._waiting[next(iter(self._waiting))]
-            self._waiting[group] = AppendEntries(
-                probe.source, probe.target, probe.term, probe.prev_index, probe.prev_term, probe.commit, []
-            )
-
-    def deliver_probe(self, group: Group, now: Nanos) -> None:
-        """Give the buffered probe to a group that has opened, if this server is joining that group."""
-        raft = group.raft
-        probe = self._waiting.pop(group.name, None) if self._waiting and raft.state.open else None
-        if probe is not None and raft.last_index == 0 and raft.me not in raft.peers:
-            raft.step(probe, now)
-
-
-@final
 class ClusterLogs(Logs):
     """Opens the logs of this server's Raft groups and manages the groups."""
 
@@ -143,6 +86,7 @@ class ClusterLogs(Logs):
         Raise ``WrongKey``, without modifying any file, if a log needs an encryption key that is not available.
         """
         self.sizes = sizes
+        self.flow = FlowLimits()
         self._keys = keys
         self._roster = roster
         self._options = options
@@ -541,9 +485,10 @@ class ClusterLogs(Logs):
     def on_group_fsync_done(self, group: Group, ticket: int) -> None:
         """Report a completed fsync to a group, and deliver any messages that were buffered for the group."""
         group.raft.synced(ticket, self.now)
-        for request in self._early_votes.pop_vote_requests(group.name):
-            group.raft.step(request, self.now)
-        self._early_probes.deliver_probe(group, self.now)
+        if self._early_votes.waiting or self._early_probes.waiting:
+            for request in self._early_votes.pop_vote_requests(group.name):
+                group.raft.step(request, self.now)
+            self._early_probes.deliver_probe(group, self.now)
         group.schedule_if_work_pending()
 
     def _choose_first_election_candidate(self, assignment: AssignStream, *, is_new: bool) -> str:
@@ -599,7 +544,7 @@ class ClusterLogs(Logs):
             damage = recovered.damage or "the stored term and vote are lost"
             self.log(Level.ERROR, f"JetStream group {name}: {damage}; this server cannot vote until it is healed")
         raft = Raft.start(config, store, recovered, self._rng.split(), self.now)
-        group = Group(name, raft, self.touched)
+        group = Group(name, raft, self.touched, self.sizes, self.flow)
         group.is_damage_logged, group.work.replayed_to = is_damaged, raft.last_index
         if name != META:
             if self._options.confirms_reads:

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from enum import IntEnum, unique
 from typing import Final, NamedTuple, final
 
 from refjs.core.cluster.groups.part_window import PartWindow
 from refjs.core.cluster.routes.messages import ReplicaNote
+from refjs.core.engine.options import FlowLimits
 from refjs.core.raft.messages import Entry, InstallSnapshot
 from refjs.core.replica.snapshot_parts import SnapshotBuilder, SnapshotSource
 from refjs.core.stream.store import MessageStore
+from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.units import Nanos, Seq, ServerId
 
 IN_PARTS: Final = b"\xfe" * 10
@@ -75,7 +78,11 @@ class LogReport(NamedTuple):
 class ReplicaWork:
     """The state of proposals, transfers and repairs. ``is_due`` means that ``GroupCompaction`` must look at it."""
 
-    def __init__(self) -> None:
+    def __init__(self, sizes: Sizes, flow: FlowLimits) -> None:  # noqa: PLR0915 - one statement per attribute
+        self.backlog_full, self.backlog_max = sizes.backlog_bytes, 2 * flow.held_bytes
+        """The values of ``backlog_bytes`` at which publishers are paused, and at which the others are refused."""
+        self.has_waiting_publishes: Callable[[], bool] = lambda: False
+        """Returns whether too many publishes wait for the paused stream."""
         self.backlog_bytes = 0
         """The size of the entries that this server has proposed as the leader and not applied yet."""
         self.has_overfilled = False

@@ -347,6 +347,12 @@ class ClusterInterest(AccountWatcher):
             for subscription in subscriptions:
                 account.unsubscribe(subscription)
 
+    def record_sign_of_life(self, server: str, now: Nanos) -> None:
+        """Record that ``server`` is sending. On a slow route, its heartbeats can be far behind its messages."""
+        peer = self._peers.get(ServerId(server))
+        if peer is not None:
+            peer.heard = now
+
     def is_silent(self, server: str) -> bool:
         """Return whether a server has been silent, and has not sent its interest since."""
         peer = self._peers.get(ServerId(server))

@@ -330,7 +330,7 @@ class ApiService:
     def _serve_request(
         self, endpoint: _Endpoint, tokens: list[str], message: Message, refusal: ApiError | None
     ) -> None:
-        rest, profile = tokens[len(endpoint.words) :], self._engine.profile
+        rest, profile, flow = tokens[len(endpoint.words) :], self._engine.profile, self._engine.flow
         self._record_for_audit(tokens, message)
         from refjs.core.jetstream.api import body_errors  # noqa: PLC0415 - loaded on first use
         from refjs.core.jetstream.api.request import ApiRequest  # noqa: PLC0415 - loaded on first use
@@ -349,6 +349,8 @@ class ApiService:
             request.reply_with_error(body_errors.find_early_error(endpoint.kind, request.body, profile) or refusal)
         elif self._is_standalone and endpoint in _OF_CLUSTERS:
             request.reply_with_error(table.CLUSTER_REQUIRED)
+        elif endpoint.words[-1] in _READING and not flow.has_room_for_reply(request.account, request.reply):
+            request.reply_with_error(table.STREAM_TOO_MANY_REQUESTS)
         else:
             endpoint.handler(self._load_handlers())(request)
 

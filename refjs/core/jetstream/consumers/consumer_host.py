@@ -645,7 +645,7 @@ class ConsumerHost(Worker):
         assert len(stored) == len(deliveries), "the committed deliveries must follow the planned order"
         self.service.send(stored, outgoing)
         if deliveries and self.consumer.unconfirmed:
-            self.sent.record_sent(self.account, deliveries, decision.targets)
+            self.sent.record_sent(self.account, deliveries, outgoing)
         self._send_post_delivery_statuses(decision)
 
     def _build_message(self, message: StoredMessage, delivery: Delivery, target: Subject, pin: str | None) -> Message:

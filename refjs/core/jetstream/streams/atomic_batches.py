@@ -34,6 +34,8 @@ INFLIGHT_PER_STREAM_MAX: Final = 50
 INFLIGHT_MAX: Final = 1_000
 MESSAGES_MAX: Final = 1_000
 IDLE_MAX: Final[Nanos] = 10 * SECOND
+_STREAMS_AT_LIMIT: Final = 4
+"""The open batches of a server may be as large as those of this many streams."""
 
 type Commit = Callable[[bytes, list[Publish], Subject], None]
 """A callback that takes a batch ID, messages and a reply subject, and proposes the messages as one log entry."""
@@ -42,11 +44,12 @@ type Post = Callable[[Subject, bytes], None]
 
 @final
 class _Batch:
-    __slots__ = ("deadline", "messages")
+    __slots__ = ("deadline", "messages", "size")
 
     def __init__(self) -> None:
         self.messages: list[Publish] = []
         self.deadline: Nanos = 0
+        self.size = 0
 
 
 @final
@@ -60,6 +63,7 @@ class AtomicBatches:
         self._commit = commit
         self._post = post
         self._open: dict[bytes, _Batch] = {}
+        self._size = 0
         self._timer = Timer(self._abandon_expired_batches)
         limits = engine.options.bounds.batches
         self._per_stream = limit_or_default(limits.per_stream, INFLIGHT_PER_STREAM_MAX)
@@ -69,9 +73,8 @@ class AtomicBatches:
 
     def close(self) -> None:
         """Discard all open batches, because this server is no longer the leader or atomic publishing was disabled."""
-        self._engine.batches_open -= len(self._open)
-        self._open = {}
-        self._engine.timers.set(self._timer, None)
+        for batch_id in list(self._open):
+            self._drop_batch(batch_id)
 
     def receive(self, config: StreamConfig, message: Publish, reply: Subject) -> None:
         """Handle a message that has a ``Nats-Batch-Id`` header (STR-BAT-001).
@@ -90,6 +93,7 @@ class AtomicBatches:
             batch = self._open_batch(batch_id)
         if commit != _END:
             batch.messages.append(without_level_header(message))
+            self._count_bytes(batch, len(message.body))
         if commit is not None:
             self._drop_batch(batch_id)
             self._commit(batch_id, _add_commit_header_if_eob(batch.messages, by_end=commit == _END), reply)
@@ -120,7 +124,25 @@ class AtomicBatches:
             error = self._check_can_start_batch(sequence, commit)
             if error is not None:
                 return error
-        return self._check_sequence(block, batch_id, sequence, commit)
+        return self._check_sequence(block, batch_id, sequence, commit) or self._check_room(batch_id, len(message.body))
+
+    def _check_room(self, batch_id: bytes, size: int) -> ApiError | None:
+        """Discard a batch whose next message would make the stream or the server hold too much."""
+        limits, batch = self._engine.options.flow, self._open.get(batch_id)
+        fits_server = self._engine.batch_bytes + size <= _STREAMS_AT_LIMIT * limits.held_bytes
+        if limits.imitates_release or (self._size + size <= limits.held_bytes and fits_server):
+            return None
+        if batch is None:
+            return table.ATOMIC_PUBLISH_TOO_MANY_INFLIGHT
+        self._abandon_batch(batch_id, "large")
+        is_alone = batch.size + size > limits.held_bytes
+        too_large = table.ATOMIC_PUBLISH_TOO_LARGE_BATCH.filled(len(batch.messages))
+        return too_large if is_alone else table.ATOMIC_PUBLISH_TOO_MANY_INFLIGHT
+
+    def _count_bytes(self, batch: _Batch, size: int) -> None:
+        batch.size += size
+        self._size += size
+        self._engine.batch_bytes += size
 
     def _check_can_start_batch(self, sequence: int, commit: bytes | None) -> ApiError | None:
         """Return an error if a message with an unknown batch ID cannot start a new batch.
@@ -161,7 +183,8 @@ class AtomicBatches:
         return batch
 
     def _drop_batch(self, batch_id: bytes) -> None:
-        if self._open.pop(batch_id, None) is not None:
+        if (batch := self._open.pop(batch_id, None)) is not None:
+            self._count_bytes(batch, -batch.size)
             self._engine.batches_open -= 1
             self._set_timer()
 

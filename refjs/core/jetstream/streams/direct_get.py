@@ -93,6 +93,8 @@ class DirectGet:
             self._waiting.add(partial(self._answer_request, reply, request))
         elif not self._host.may_read():
             self._host.log.defer_read(partial(self._answer_request, reply, request), self._engine.now)
+        elif not self._engine.flow.has_room_for_reply(self._account, reply):
+            self._send_status(reply, b"429 Too Many Requests")
         elif is_multiple or request.next_by_subj or has_wildcards(last_of):
             self._pause.read(self._search_and_answer(reply, request))
         else:
@@ -198,6 +200,7 @@ class DirectGet:
             seqs = [seq for seq in found if seq >= request.seq]
             request.no_hdr = False  # A ``multi_last`` request ignores ``no_hdr``.
             batch = _Batch(request, len(seqs))
+            batch.room = min(batch.room, self._engine.options.flow.held_bytes)  # These cannot wait for their reader.
             for seq in seqs:
                 if not batch.has_room():
                     break

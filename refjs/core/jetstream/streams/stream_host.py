@@ -124,7 +124,7 @@ class StreamHost(ServedStream):
         self.leadership = Leadership()
         self.restoring: GroupRestore | None = None
         """The restore that this replica is running as leader, or None if no restore is in progress."""
-        self.waiting = WaitingRequests(engine, self.receive)
+        self.waiting = WaitingRequests(engine, self.receive, lambda backlog: self.log.report_backlog(backlog))  # noqa: PLW0108
         self.pause = StreamPause(self)
         self.scheduler = Scheduler(
             engine, self.propose, self.timestamp, self.transformed_subject, self.remove_unreadable_message, self.waiting
@@ -377,7 +377,9 @@ class StreamHost(ServedStream):
             return False
         if not self.waiting.must_wait:
             self.pause.await_room(message)
-        if self.waiting.must_wait:
+        if self.waiting.must_wait and self.waiting.is_overloaded():
+            self._refuse_publish(message.reply, table.STREAM_TOO_MANY_REQUESTS)
+        elif self.waiting.must_wait:
             self.waiting.add_publish(message)
         return self.waiting.must_wait
 
