@@ -40,7 +40,11 @@ from sim.world.setup import Setup
 from sim.world.world import World
 
 SERVERS_MAX: Final = 15
-_SIMULATED_ONLY: Final = {"leaf_clusters": "clusters of leaf nodes", "operator_mode": "servers in operator mode"}
+_SIMULATED_ONLY: Final = {
+    "flow_control": "bounded sockets",
+    "leaf_clusters": "clusters of leaf nodes",
+    "operator_mode": "servers in operator mode",
+}
 LAG_NS: Final[Nanos] = SECOND
 """The checkers tolerate delays up to this length, so a longer stall of this process is reported."""
 _STABLE_SAMPLES: Final = 3

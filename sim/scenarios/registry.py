@@ -21,6 +21,7 @@ from sim.scenarios.concurrent_writes import concurrent_writes
 from sim.scenarios.custom import file_part_of_name, load_scenario
 from sim.scenarios.deliveries import deliveries, deliveries_standalone
 from sim.scenarios.findings import FINDINGS
+from sim.scenarios.flow_control import flow_control
 from sim.scenarios.fuzz import (
     concurrent_admin,
     conformance_trace_scenario,
@@ -89,6 +90,7 @@ _ALL: Final = (
     raft_group(),
     raft_fuzz(),
     silent_corruption(),
+    flow_control(),
 )
 
 _BETWEEN_STEPS: Final = (deliveries(), deliveries_standalone(), long_operations(), long_operations_standalone())
@@ -102,6 +104,7 @@ SCENARIOS: Final[Mapping[str, Scenario]] = {
 INTERNAL_SCENARIOS: Final = frozenset({
     "fuzz", "configurations", "vectors", "traces", "surveys", "workloads", "raft_group", "raft_fuzz",
     "silent_corruption", "deliveries", "deliveries_standalone", "long_operations", "long_operations_standalone",
+    "flow_control",
 })  # fmt: skip
 """The scenarios that serve only refjs's own tests. ``refjs sim list`` shows them with ``--all``."""
 

@@ -24,6 +24,7 @@ EXEMPT: Final[dict[str, Exemption]] = {
     "long_operations_standalone": STANDALONE,
     "raft_fuzz": SHORT_RUN,
     "leaf_clusters": dict.fromkeys(PROPERTY_IDS, "the servers run without JetStream"),
+    "flow_control": dict.fromkeys(PROPERTY_IDS, "the clients record no history, and judge their replies themselves"),
 }
 
 

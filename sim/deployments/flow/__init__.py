@@ -1,0 +1,1 @@
+"""The deployment that checks flow control, with bounded sockets, slow links and slow readers."""
