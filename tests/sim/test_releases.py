@@ -10,7 +10,7 @@ from refjs.core.types.rng import Rng
 from sim import Experiment, Workbench
 from sim.checkers.verdict import Kind
 from sim.deployments.profiles import KnownBug, build_profile
-from sim.faults import PowerFailure, Upgrade
+from sim.faults import LEADER, Kill, PowerFailure, Upgrade
 from sim.plans.plan import Plan, parse_plan
 from sim.scenarios.field_generator import Scope, regenerate_one_field
 from sim.scenarios.registry import SCENARIOS
@@ -115,3 +115,13 @@ def test_mutated_upgrade_has_a_release() -> None:
     upgrade, scope = Upgrade(1, 5, ("n1",), "refjs"), Scope(("n1",), (), (), (), 0, 1_000)
 
     assert len({regenerate_one_field(Rng(seed), upgrade, scope).release for seed in range(60)}) > 1
+
+
+@pytest.mark.long
+def test_leak_check_of_an_imitated_release_stays_inside_its_server() -> None:
+    """The switches of a release refer to the simulation, and through it to the streams of the other servers."""
+    plan = Plan(12_000, 40_000, (Kill(5_000, 2_000, LEADER),), setup=Setup(release=Release.NATS_2_15))
+
+    verdicts = run(SCENARIOS["leader_crash"], 1, parse_plan(plan.dump())).result.verdicts
+
+    assert [(each.ok, bool(each.examined)) for each in verdicts if each.property_id == "P16"] == [(True, True)]

@@ -15,6 +15,7 @@ from refjs.core.cluster.groups import group_bodies
 from refjs.core.cluster.groups.group_bodies import GroupBodies
 from refjs.core.cluster.groups.logs import LEFT, META
 from refjs.core.cluster.node import Node
+from refjs.core.cluster.weakening import Weakening
 from refjs.core.consumer.consumer import Consumer
 from refjs.core.engine.timers import Timer
 from refjs.core.jetstream.consumers.consumer_host import ConsumerHost
@@ -126,6 +127,9 @@ def _find_leaked_objects(core: Broker | Node, hosts: list[StreamHost]) -> list[s
     ahead: list[object] = [core]
     while ahead:
         holder = ahead.pop()
+        if isinstance(holder, Weakening):  # These callbacks lead out of the server, into the whole simulation.
+            callbacks = holder.is_paused, holder.find_consumer_leader, holder.note_stream
+            seen |= {id(each): (each, "") for each in callbacks}
         by = type(holder).__name__ if type(holder).__module__.startswith("refjs.") else seen[id(holder)][1]
         for each in holder.__closure__ or () if isinstance(holder, FunctionType) else gc.get_referents(holder):
             if id(each) in seen or isinstance(each, _NOT_ENTERED) or _is_idle_timer(each):
