@@ -23,7 +23,7 @@ from unittest.mock import patch
 import time_machine
 
 from refjs.core.types.units import SECOND
-from sim.app.databases import Databases
+from sim.app.databases import Databases, SimulatedConnection
 from sim.app.loop import Surroundings, VirtualLoop
 from sim.app.scheduler import Scheduler
 from sim.app.threads import VirtualLock, join_thread, start_thread
@@ -34,7 +34,7 @@ _NO_PROCESS: Final = "started a process; replace that program with a function, o
 _NAMES: Final = frozenset(
     {"monotonic", "monotonic_ns", "perf_counter", "perf_counter_ns", "time", "_time", "time_ns", "sleep"}
     | {"urandom", "_urandom", "Lock", "_allocate_lock", "SimpleQueue", "new_event_loop", "Loop", "connect"}
-    | {"signal", "raise_signal", "kill", "fork", "_exit", "getaddrinfo", "gethostbyname"}
+    | {"signal", "raise_signal", "kill", "fork", "_exit", "getaddrinfo", "gethostbyname", "Connection"}
 )
 """The names under which a module may have imported a replaced function."""
 _VIRTUAL: Final[dict[Callable[..., Any], Callable[..., Any]]] = {}
@@ -67,6 +67,8 @@ def isolate_application(host: Host, stack: ExitStack) -> None:
     stack.callback(_VIRTUAL.clear)
     pairs: list[tuple[Any, Any]] = [(real, _Switch(real)) for real in _VIRTUAL]
     pairs += [(threading.Lock, VirtualLock), (queue.SimpleQueue, vars(queue)["_PySimpleQueue"])]
+    pairs += [(sqlite3.Connection, SimulatedConnection)]
+    host.databases.redirect_connections(stack)
     _patch_module_references({id(real): new for real, new in pairs})
     stack.callback(_patch_module_references, {id(new): real for real, new in pairs})
     methods: list[tuple[Any, str, Callable[..., Any]]] = [

@@ -112,6 +112,49 @@ def test_sqlite_file_is_the_same_in_each_run(tmp_path: Path, *, exists: bool) ->
     assert (file.exists() and file.read_bytes()) == before
 
 
+class _EarlierConnection(sqlite3.Connection):
+    """A class that exists before the run, as in a library."""
+
+    def __init__(self, folder: str) -> None:
+        super().__init__(f"{folder}/shop.db")
+
+
+@pytest.mark.parametrize(
+    "opening",
+    [
+        "db = sqlite3.Connection(file); assert isinstance(sqlite3.connect(file), sqlite3.Connection)",
+        "db = type('Own', (sqlite3.Connection,), {})(file)",
+        f"from {__name__} import _EarlierConnection; db = _EarlierConnection(file.removesuffix('/shop.db'))",
+        "db = sqlite3.connect(file, factory=sqlite3.Connection)",
+        "db.execute(f\"ATTACH '{file}' AS shop\")",
+        "db.cursor().execute('/* as */ attach database :as as shop', {'as': file})",
+        "db.executescript(f\"select 'attach x as y'; ATTACH CAST('file:{file}' AS text) AS [shop];\")",
+    ],
+)
+def test_sqlite_file_is_copied_however_it_is_opened(tmp_path: Path, opening: str) -> None:
+    """The run sees the file's rows and its own, and the file keeps its bytes."""
+    file = tmp_path / "shop.db"
+    with closing(sqlite3.connect(file)) as database:
+        database.executescript("create table orders (x); insert into orders values (1)")
+    before = file.read_bytes()
+    body = f"""
+        import sqlite3
+        file, db = {str(file)!r}, sqlite3.connect(":memory:", uri=True)
+        {opening}
+        db.execute("insert into orders values (2)")
+        db.commit()
+        assert sqlite3.connect(file).execute("select count(*) from orders").fetchone() == (2,)
+        try:
+            sqlite3.Cursor(db).execute("attach ? as real", [file])
+        except sqlite3.DatabaseError:
+            pass
+        else:
+            raise AssertionError("the real file was attached")
+    """
+    assert calm(application(tmp_path, body)).detail == ""
+    assert file.read_bytes() == before
+
+
 @pytest.mark.parametrize("caught", ["Exception", "BaseException"])
 def test_task_that_resists_its_end_does_not_hang_the_run(tmp_path: Path, caught: str) -> None:
     """taskiq's worker has such a loop."""
