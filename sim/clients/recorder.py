@@ -8,12 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Final, final
 
 import msgspec
 
 from refjs.core.types.units import SECOND, Nanos
 from refjs.core.wire.client import MsgReceived
+from refjs.support.bad_input import BadInputError
 from refjs.testing.sockets import Address
 from sim.clients.application import API_TIMEOUT_NS, RETRY_NS, Application
 from sim.clients.info_responses import Placement
@@ -28,6 +30,8 @@ from sim.world.world import NEVER, World
 
 KILL_AT_NS: Final[Nanos] = 5 * SECOND
 DOWN_NS: Final[Nanos] = 4 * SECOND
+_READY_NS: Final[Nanos] = 60 * SECOND
+_NOT_FOUND: Final = 404
 QUIET_NS: Final[Nanos] = 22 * SECOND
 """How long clients keep running after the killed server restarts, which is longer than an election may take."""
 
@@ -49,8 +53,20 @@ class _Info(msgspec.Struct, frozen=True):
     cluster: Placement = Placement()
 
 
+@final
+class _Streams(msgspec.Struct, frozen=True):
+    """The fields of a response that say which streams exist."""
+
+    streams: list[str] | None = None
+    error: dict[str, object] = {}
+
+
 def record(servers: Servers, *, kills: int = 1) -> History:
-    """Run clients against a three-replica stream, kill its leader ``kills`` times, and return the history."""
+    """Run clients against a three-replica stream, kill its leader ``kills`` times, and return the history.
+
+    Raise ``BadInputError`` if a stream of the cluster has the name or the subjects that the clients use.
+    """
+    _refuse_existing_streams(servers)
     live = Live(World(0))
     history = History(live)
     names = tuple(servers.addresses)
@@ -80,6 +96,37 @@ def record(servers: Servers, *, kills: int = 1) -> History:
     finally:
         live.poller.close()
     return history
+
+
+def _refuse_existing_streams(servers: Servers) -> None:
+    """Wait until JetStream answers, and raise ``BadInputError`` if the clients would write into a user's stream."""
+    live, subjects = Live(World(0)), f"{STREAM.lower()}.>"
+    app = Application(
+        live, DirectDialer(live, servers.addresses), History(live), tuple(servers.addresses), epoch_ns=live.epoch_ns
+    )
+    session = app.create_session("inspector", lambda: None)
+    session.connect_with_retries()
+
+    def request(subject: str, body: bytes, usual_error: int = 0) -> _Streams:
+        while live.now < _READY_NS:
+            answers: list[Answer] = []
+            session.request(f"$JS.API.STREAM.{subject}".encode(), body, answers.append, timeout_ns=API_TIMEOUT_NS)
+            live.run_until(_READY_NS, unless=partial(bool, answers))
+            if answers and isinstance(answers[0], MsgReceived) and answers[0].payload:
+                found = msgspec.json.decode(answers[0].payload, type=_Streams)
+                if found.error.get("code", 0) in (0, usual_error):
+                    return found
+            live.run_until(live.now + RETRY_NS)
+        raise BadInputError("JetStream did not list the cluster's streams within a minute, so nothing was recorded.")
+
+    try:
+        names = request("NAMES", msgspec.json.encode({"subject": subjects})).streams or []
+        names += [] if request(f"INFO.{STREAM}", b"", _NOT_FOUND).error else [STREAM]
+    finally:
+        live.poller.close()
+    if names:
+        needed = f"The recording needs the stream {STREAM} on `{subjects}`"
+        raise BadInputError(f"{needed}, which conflicts with the existing stream {names[0]}: use another cluster.")
 
 
 @final

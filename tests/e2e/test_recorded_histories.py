@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
+import json
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
+import nats
 import pytest
 
+from refjs.support.bad_input import BadInputError
+from refjs.testing import InProcessServer
 from refjs.testing.cluster import ClusterProcesses
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 from sim.checkers.catalogue import check_history
@@ -39,3 +45,19 @@ def test_history_of_a_real_cluster_with_a_killed_leader_has_no_violation(
     assert len(list(history.of(Observed))) == len(ports)
     assert sum(1 for _ in history.of(Completed)) > 100
     assert any(history.of(Delivered))
+
+
+@pytest.mark.parametrize(("name", "subject"), [("ORDERS", "shop.>"), ("SHOP", "*.p1")])
+def test_recording_refuses_a_stream_that_has_its_name_or_its_subjects(name: str, subject: str) -> None:
+    """No server is killed, and the stream stays empty."""
+
+    async def ask(url: str, operation: str) -> Any:  # noqa: ANN401 - JSON
+        async with await nats.connect(url) as client:
+            body = json.dumps({"name": name, "subjects": [subject], "no_ack": True} if operation == "CREATE" else {})
+            return json.loads((await client.request(f"$JS.API.STREAM.{operation}.{name}", body.encode(), 30)).data)
+
+    with InProcessServer() as server:
+        assert "error" not in asyncio.run(ask(server.url, "CREATE"))
+        with pytest.raises(BadInputError, match=f"existing stream {name}"):
+            record(Servers({"n1": ("127.0.0.1", server.port)}, pytest.fail, pytest.fail))
+        assert asyncio.run(ask(server.url, "INFO"))["state"]["last_seq"] == 0
