@@ -9,16 +9,18 @@
 // With REFJS_KEEP=1, a failed test keeps its server and prints the address of its web page.
 // REFJS_TIMEOUT is the longest wait in seconds, for the start (default: 60) and for each operation (default: 300).
 
-const { spawn } = require("node:child_process");
+const childProcess = require("node:child_process");
 const { createInterface } = require("node:readline");
 
 const keeps = process.env.REFJS_KEEP === "1";
 const chooseTimeout = (seconds) => Math.ceil(1000 * (Number(process.env.REFJS_TIMEOUT) || seconds));
+// Jest gives each test file its own modules and globals. Only Node's built-in modules are shared by the whole process.
+const SHARED_HUB = Symbol.for("refjs-test.hub");
 let hub;
 
 function startHub() {
   const flags = ["serve", "--testing", "--testing_child", "-a", "127.0.0.1", "-p", "-1"];
-  const child = spawn("refjs", flags, { stdio: ["pipe", "ignore", "pipe"] });
+  const child = childProcess.spawn("refjs", flags, { stdio: ["pipe", "ignore", "pipe"] });
   return new Promise((resolve, reject) => {
     let last = "";
     const timer = setTimeout(() => {
@@ -57,7 +59,7 @@ class TestServer {
 
   /** Performs a control operation. It uses HTTP, which keeps working while a fault stops the NATS connections. */
   async call(operation, fields = {}) {
-    hub ??= process.env.REFJS_URL || startHub();
+    hub ??= process.env.REFJS_URL || (childProcess[SHARED_HUB] ??= startHub());
     const response = await fetch(new URL(`/refjs/api/${operation}`, await hub), {
       method: "POST",
       headers: { "Content-Type": "application/json", Authorization: `Bearer ${process.env.REFJS_TESTING_TOKEN ?? ""}` },

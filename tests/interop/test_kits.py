@@ -41,6 +41,13 @@ def test_javascript_kit_has_types_and_runs_under_jest_vitest_and_node() -> None:
     ):
         code, output = run_tests(*command.split(), cwd=home)
         assert code == 0, output
+    for name in ("first", "second"):  # Each process numbers its test servers from s1.
+        (home / f"{name}.shared.test.js").write_text(
+            'test("prints its ID", require("refjs-test").withServer(async (server) => '
+            'console.log("ID", (await server.call("status")).server)), 60_000);'
+        )
+    code, output = run_tests("npx", "jest", "--runInBand", "shared.test.js", cwd=home)
+    assert (code, "ID s1" in output, "ID s2" in output) == (0, True, True), output
 
 
 def test_go_kit_works_from_a_local_clone(tmp_path: Path) -> None:
