@@ -41,7 +41,7 @@ from refjs.conform.flags import (
 )
 from refjs.conform.hunting import command as hunting_command
 from refjs.conform.hunting import trace_command
-from refjs.conform.hunting.confirmation import read_control_version, reproduce_findings
+from refjs.conform.hunting.confirmation import examine_control, reproduce_findings
 from refjs.conform.hunting.vector_control import VectorControl, skip_uncompared_failures
 from refjs.conform.hunting.verdicts import run_vectors_for_verdicts
 from refjs.conform.language.limits import MAX_JOBS
@@ -282,6 +282,7 @@ def run(
         prints_json = args.json in (True, STANDARD_OUTPUT)
         for wanted in ("junit", "html", "write_baseline", "markdown", "badge"):
             _check_output_writable(getattr(args, wanted, None))
+        baseline.read_earlier_reasons(getattr(args, "write_baseline", None))  # An invalid file must not be replaced.
         _check_output_writable(None if prints_json else args.json or None)
         with _protecting_shared_servers(args):
             return commands[args.conform_command](args, make_console(stderr=prints_json))
@@ -414,7 +415,7 @@ def _compare_with_control(args: argparse.Namespace, results: Results, cases: Map
     run_on = partial(run_vectors_for_verdicts, release=verdicts.profile.checked_as, jobs=args.jobs)
     control = VectorControl(partial(run_on, args.url, args.start), partial(run_on, None, args.control), results.fixes)
     try:
-        results.control_version = read_control_version(args.control)
+        examine_control(results, args.control)
         verdicts.outcomes = control.judge_outcomes(verdicts.outcomes, finds_fixes=not results.interrupted)
     except KeyboardInterrupt:
         results.interrupted, verdicts.outcomes = True, skip_uncompared_failures(verdicts.outcomes)

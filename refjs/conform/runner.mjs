@@ -93,8 +93,8 @@ function matchMessage(template, { sub, subject, reply, block, payload }, saved, 
 
 // ---- running one vector
 
-async function play(vector, url) { // Return the first difference, "met" or "skipped".
-  const saved = { u: Math.random().toString(36).toUpperCase().slice(2, 10).padEnd(8, "0") };
+async function play(vector, url, saved = {}) { // Return the first difference, "met" or "skipped".
+  saved.u = Math.random().toString(36).toUpperCase().slice(2, 10).padEnd(8, "0");
   const connections = {}, subs = {};
   let inbox = [], sids = 0, changed;
 
@@ -214,6 +214,31 @@ async function play(vector, url) { // Return the first difference, "met" or "ski
   return difference ?? "met";
 }
 
+// ---- protecting the server's own streams
+
+const SUITE_SUBJECTS = [ // The vectors cause messages on these. `%` stands for a token with a vector's unique prefix.
+  "%", "%.>", "$JS.API.*.*.%", "$JS.API.*.*.%.>", "$JS.API.*.*.*.%", "$JS.API.*.*.*.%.>", "$JS.EVENT.*.*.*.%",
+  "$JS.EVENT.*.*.*.%.>", "_INBOX.%.>", "$KV.%.>", "$O.%.>", "$JS.*.%", "$JS.*.%.>", "$JS.SNAPSHOT.*.%.>",
+  "$JS.EVENT.ADVISORY.API", "$JS.API.INFO", "$JS.API.STREAM.NAMES", "$JS.API.STREAM.LIST", "$JS.API.FOO.BAR",
+  "$JS.API.STREAM.CREATE.A.B", "$JS.API.STREAM", "$JS.API.STREAM.INFO", "$JS.API.STREAM.MSG.GET", "$JS.M.*", "$JS.S.*",
+  "$JSC.R.*",
+];
+const overlap = ([a, ...x], [b, ...y]) =>
+  a === undefined || b === undefined ? a === b : [a, b].includes(">") || ((a === b || [a, b].includes("*")) && overlap(x, y));
+async function findCapturingStream(url) { // A server that does not list its streams passes, and fails the vectors.
+  for (let offset = 0; offset < 1e6; ) {
+    const saved = {}, expect = { json: { streams: { $as: "streams" } } };
+    const list = { op: "request", subject: "$JS.API.STREAM.LIST", json: { offset }, expect };
+    await play({ steps: [{ op: "connect" }, list] }, url, saved);
+    if (!saved.streams?.length) return;
+    for (const { config } of saved.streams) {
+      const captures = (subject) => SUITE_SUBJECTS.some((each) => overlap(subject.split("."), each.split(".")));
+      if (config?.subjects?.some(captures)) return config.name;
+    }
+    offset += saved.streams.length;
+  }
+}
+
 // ---- running all vectors
 
 const [address = "nats://127.0.0.1:4222", ...paths] = process.argv.slice(2), url = new URL(address);
@@ -225,6 +250,11 @@ const info = await new Promise((resolve) => {
   socket.on("error", (error) => { console.error(`${address}: ${error.message}`); process.exit(3); });
   socket.once("data", (data) => { socket.destroy(); resolve(JSON.parse(`${data}`.slice(5))); });
 });
+const capturing = info.jetstream && (await findCapturingStream(url));
+if (capturing) {
+  console.error(`The stream ${show(capturing)} would store messages of the tests: use another account or another server.`);
+  process.exit(3);
+}
 const number = (release) => release.split("-")[0].split(".").reduce((sum, part, i) => sum + part / 1000 ** i, 0);
 const concerns = ({ since = "0", until = "999", features = [], servers }) =>
   !servers && features.every((name) => info[name]) &&

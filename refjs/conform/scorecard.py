@@ -191,14 +191,23 @@ class Scorecard(NamedTuple):
         return "#9a6700" if self._has_score and self.percent_passed >= _NEARLY else "#c62828"
 
 
-def scorecard_of(report: Report, findings: Iterable[Deviation], wanted: Collection[Level] = ()) -> Scorecard:
-    """Return the scorecard of a run. ``findings`` are the deviations that fail the run."""
+def scorecard_of(
+    report: Report,
+    findings: Iterable[Deviation],
+    wanted: Collection[Level] = (),
+    control_features: frozenset[str] = frozenset(),
+) -> Scorecard:
+    """Return the scorecard of a run. ``findings`` are the deviations that fail the run.
+
+    A level is missing if its vectors need one of ``control_features`` that this server lacks.
+    """
+    lost = control_features - report.profile.features
     found = Counter(map(level_of_deviation, findings))
     outcomes: dict[Level, list[Outcome]] = {level: [] for level in Level}
     for outcome in report.outcomes:
         outcomes[level_of_vector(outcome.entry.vector)].append(outcome)
     rows = [
-        _build_row(level, each, found[level], is_wanted=level in wanted)
+        _build_row(level, each, found[level], is_wanted=level in wanted, lost=lost)
         for level, each in outcomes.items()
         if each or found[level]
     ]
@@ -229,7 +238,9 @@ def escape_markdown(text: str) -> str:
     return _MARKUP.sub(r"\\\g<0>", escape_control_chars(text))
 
 
-def _build_row(level: Level, outcomes: Sequence[Outcome], findings: int, *, is_wanted: bool) -> Row:
+def _build_row(
+    level: Level, outcomes: Sequence[Outcome], findings: int, *, is_wanted: bool, lost: frozenset[str]
+) -> Row:
     counts = Counter(each.verdict for each in outcomes)
     passed = counts[Verdict.PASSED] + counts[Verdict.DEVIATES]
     failed = counts[Verdict.FAILED] + counts[Verdict.EXPECTED]
@@ -240,6 +251,8 @@ def _build_row(level: Level, outcomes: Sequence[Outcome], findings: int, *, is_w
         return Row(level, result, 0, 0, len(others), 0, findings)
     if findings or counts[Verdict.FAILED]:
         result = Result.FAIL
+    elif any(not lost.isdisjoint(each.entry.vector.features) for each in outcomes):
+        result = Result.MISSING
     elif counts[Verdict.EXPECTED]:
         reasons = {each.reason for each in outcomes if each.verdict is Verdict.EXPECTED}
         result = Result.AS_CONTROL if reasons <= {AS_CONTROL, BY_CHANCE} else Result.EXCUSED

@@ -6,7 +6,7 @@ import argparse
 import re
 import shlex
 from collections.abc import Mapping
-from pathlib import Path
+from functools import partial
 from typing import Final
 
 from rich.console import Console
@@ -37,7 +37,7 @@ def run(args: argparse.Namespace) -> int:
 def _run_client_suite(args: argparse.Namespace, console: Console) -> int:
     if not 1 <= args.jobs <= _JOBS_MAX or not 0 <= args.random <= _RANDOM_MAX:
         raise SuiteError(f"--jobs must be from 1 to {_JOBS_MAX}, and --random from 0 to {_RANDOM_MAX:,}.")
-    scenarios, excused = select_scenarios(args.scenario), _read_baseline(args.baseline)
+    scenarios, excused = select_scenarios(args.scenario), _rename_former_faults(baseline.read(args.baseline))
     is_random = bool(args.random) or args.budget is not None
     if is_random:
         usable = [each for each in scenarios if each.name not in excused]
@@ -59,12 +59,12 @@ def _run_client_suite(args: argparse.Namespace, console: Console) -> int:
         return _report_outcomes(args, console, suite, excused, is_interrupted=search.is_interrupted)
 
 
-def _read_baseline(path: Path | None) -> dict[str, str]:
+def _rename_former_faults(reasons: Mapping[str, str]) -> dict[str, str]:
     """Return the reasons by scenario. A baseline of 0.4.0 or 0.5.0 has other names for three faults."""
     former = {"lost-reply": "lose_reply", "lame-duck": "lame_duck", "recreate-lost-reply": "recreate-unconfirmed"}
     return {
         re.sub(r"[^/+]+", lambda name: former.get(name[0], name[0]), scenario): reason
-        for scenario, reason in baseline.read(path).items()
+        for scenario, reason in reasons.items()
     }
 
 
@@ -89,7 +89,8 @@ def _report_outcomes(
     )
     report.print_findings(console, verbose=args.verbose)
     write_markdown_and_badge(args, report.card)
-    formats = report.format_junit, report.format_html, report.format_baseline
+    earlier = _rename_former_faults(baseline.read_earlier_reasons(args.write_baseline))
+    formats = report.format_junit, report.format_html, partial(report.format_baseline, earlier)
     # The baseline of an interrupted run would lack the failures that it has not reached.
     paths = args.junit, args.html, None if is_interrupted else args.write_baseline
     for path, format_text in zip(paths, formats, strict=True):

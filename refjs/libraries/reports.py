@@ -154,10 +154,11 @@ class ClientReport:
             write(note, "yellow")
         write(" ".join(self.card.summary), "bold")
 
-    def format_baseline(self) -> str:
-        """Return a baseline that excuses every failure of this run. Existing reasons are kept."""
+    def format_baseline(self, earlier: Mapping[str, str]) -> str:
+        """Return a baseline that excuses every failure. The reasons in ``earlier`` and in the run's baseline stay."""
         reasons = {each.scenario.name: f"{each.harm}: {each.reason}" for each in self.outcomes if each.harm}
-        return json.dumps({name: self._baseline.get(name, reason) for name, reason in reasons.items()}, indent=2) + "\n"
+        kept = {**self._baseline, **earlier}
+        return json.dumps({name: kept.get(name, reason) for name, reason in reasons.items()}, indent=2) + "\n"
 
     def format_json(self) -> str:
         """Return the full results."""

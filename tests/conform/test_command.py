@@ -112,6 +112,21 @@ def test_a_written_baseline_excuses_the_same_run(tmp_path: Path) -> None:
     assert main([*words, "--baseline", str(baseline)]) == Exit.FAILED
 
 
+def test_baseline_that_is_written_again_keeps_the_reasons(tmp_path: Path) -> None:
+    """A reason may be given for a failure or for its vector. A file with a syntax error is not replaced."""
+    (tmp_path / "vector.json").write_text(json.dumps(FAILING))
+    baseline = tmp_path / "baseline"
+    words = ["conform", "run", "in-process", "--file", str(tmp_path / "vector.json"), "--write-baseline", str(baseline)]
+    assert main(words) == Exit.FAILED
+    (name,) = json.loads(baseline.read_text())
+    for key in (name, *name.split("@")):
+        baseline.write_text(json.dumps({key: "see our tracker", "PRO-OPS-008/99": "fixed"}))
+        assert main(words) == Exit.FAILED
+        assert json.loads(baseline.read_text()) == {name: "see our tracker"}
+    baseline.write_text('{"a": "reason",}')
+    assert (main(words), baseline.read_text()) == (Exit.INVALID, '{"a": "reason",}')
+
+
 def test_failed_should_vector_exits_zero(tmp_path: Path) -> None:
     """A failed vector with the level SHOULD is only a deviation, and does not fail the run."""
     path = tmp_path / "should.json"

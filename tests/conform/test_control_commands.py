@@ -63,3 +63,14 @@ def test_hunt_without_time_for_its_traces_is_inconclusive(tmp_path: Path) -> Non
     code, report, shown = run_conform(tmp_path, *arguments)
     assert (code, report["verdict"], report["deviations"]) == (Exit.INCONCLUSIVE, "inconclusive", [])
     assert "Only 0 traces without timers were examined." in shown
+
+
+@pytest.mark.parametrize(
+    "selection", [("--vector", "STR-LIM-005/1"), ("--release", "2.15", "--vector", "CON-PUL-006/*")]
+)
+def test_candidate_without_the_jetstream_of_the_control_fails(tmp_path: Path, selection: tuple[str, ...]) -> None:
+    """Its vectors are only skipped, so no failure shows the loss. The other way round, nothing is lost."""
+    plain = _GOOD.replace(" -js", "")
+    code, _, shown = run_conform(tmp_path, "run", *selection, "--start", plain, "--control", _GOOD)
+    assert (code, "The server lacks" in shown) == (Exit.FAILED, True)
+    assert run_conform(tmp_path, "run", *selection, "--start", _GOOD, "--control", plain)[0] != Exit.FAILED

@@ -36,6 +36,7 @@ from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.trace import Request, Trace
 from refjs.core.types.profile import DEFAULT
 from refjs.search.confirmation import Counts, Side
+from refjs.testing.peer import RefjsServer
 from tests.conform.helpers import failure_of
 from tests.support import toolchains
 
@@ -194,7 +195,10 @@ def test_text_of_a_vector_stays_text_in_its_reproductions() -> None:
 def _hunt_with_results(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, *found: Deviation) -> dict[str, str]:
     """Return the reports of a gate that has found these failures."""
     monkeypatch.setattr(Hunt, "run", lambda self, _: self.results.failures.extend(found))
-    monkeypatch.setattr("refjs.conform.hunting.command.read_control_version", lambda _: "2.99.1")
+    monkeypatch.setattr(
+        "refjs.conform.hunting.command.examine_control",
+        lambda results, _: setattr(results, "control_version", "2.99.1"),
+    )
     (tmp_path / "known").write_text('{"fixed-long-ago": ""}')
     names = ("markdown", "html", "json", "junit")
     flags = [f"--{name}={tmp_path / name}" for name in names]
@@ -268,3 +272,17 @@ def test_commands_with_a_kill_print_the_wrong_value(nats_server_binary: Path, tm
     ran = subprocess.run(["sh", "-c", script], env=environment, capture_output=True, text=True, timeout=60, check=True)
     assert "`config.deny_purge` was false" in script
     assert '"deny_purge":false' in ran.stdout.strip().splitlines()[-1]
+
+
+@pytest.mark.interop
+def test_nats_commands_refuse_an_account_with_streams(tmp_path: Path) -> None:
+    """The user's server has the port on which the script wants to start its own, and a stream on its subjects."""
+    (tmp_path / "nats").symlink_to(toolchains.nats_command())
+    (tmp_path / "nats-server").symlink_to("/bin/false")
+    script = write_scripts(_fail_known_trace("sealed-markers"), None).commands
+    with RefjsServer() as server:
+        nats = [str(tmp_path / "nats"), "--no-context", "--server", server.url]
+        subprocess.run([*nats, "stream", "add", "USER", "--subjects=bug_report.>", "--defaults"], check=True)
+        environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "PORT": str(server.port), "TMPDIR": str(tmp_path)}
+        ran = subprocess.run(["sh", "-c", script], env=environment, capture_output=True, text=True, check=False)
+    assert (ran.returncode, ran.stdout.startswith("The account has streams")) == (3, True)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import signal
 import subprocess
 import sys
@@ -11,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from refjs.conform import corpus
+from refjs.conform import corpus, reproduce
 from refjs.conform.check_server import run_vectors
 from refjs.conform.connections.link import SocketLink, TargetError
 from refjs.conform.generator.generate import ANY_SERVER, random_trace
@@ -19,9 +20,12 @@ from refjs.conform.language.matching import PatternError
 from refjs.conform.language.vector import Message, Request
 from refjs.conform.running.interpreter import VectorRun
 from refjs.conform.running.leftovers import send_requests
+from refjs.conform.running.shared_server import SUITE_SUBJECTS
 from refjs.conform.traces.stored import read_corpus
 from refjs.conform.traces.trace import encode
+from refjs.support.exit_codes import Exit
 from refjs.testing.peer import RefjsServer
+from tests.support.toolchains import node
 from tests.support.waiting import until
 from tools.trace_corpus.subjects import collect_subjects, list_unknown_subjects, watch_subjects
 
@@ -57,12 +61,15 @@ def test_every_message_of_the_tests_is_on_a_subject_of_the_suite() -> None:
     "subject", ["*.a", "*", "_INBOX.>", "$KV.*.k", "$JS.EVENT.ADVISORY.>", "$JS.SNAPSHOT.RESTORE.>", "$JS.ACK.*"]
 )
 def test_server_with_a_capturing_stream_is_refused(subject: str) -> None:
-    """A stream that would store messages of the tests stops the run before its first test."""
+    """A stream that would store messages of the tests stops a run or a reproduction before its first test."""
     with RefjsServer() as server:
         assert "error" not in _request(server, "CREATE.USER", {"name": "USER", "subjects": [subject], "no_ack": True})
 
         with pytest.raises(TargetError, match=r"The stream USER on .* would store messages of the tests"):
             run_vectors(server.url, vectors=["PRO-DLV-*"])
+        steps = [{"op": "connect"}, {"op": "pub", "subject": "{{u}}.a"}, {"op": "flush"}]
+        test = {"symptom": ["", ""], "vector": {"id": "PRO-OPS-008/1", "title": "A publish", "steps": steps}}
+        assert reproduce(test, [server.url]) == Exit.UNREACHABLE
 
         assert list(_list_streams(server)) == ["USER"]
 
@@ -88,4 +95,22 @@ def test_interrupted_command_leaves_the_server_as_it_was(words: str, number: sig
             finally:
                 process.send_signal(number)
 
+        assert _list_streams(server) == {"USER": 0}
+
+
+def test_javascript_runner_protects_the_same_subjects() -> None:
+    """It cannot import the list, because it needs only Node.js."""
+    listed = re.search(r"const SUITE_SUBJECTS = \[.*\n([^]]*)]", (corpus.VECTORS.parent / "runner.mjs").read_text())
+    assert listed is not None
+    assert set(re.findall('"([^"]+)"', listed[1])) == set(SUITE_SUBJECTS)
+
+
+@pytest.mark.interop
+@pytest.mark.parametrize(("subject", "code"), [("*.a", 3), ("$KV.*.k", 3), ("*", 3), ("orders.>", 0)])
+def test_javascript_runner_refuses_a_capturing_stream(subject: str, code: int) -> None:
+    """A stream on other subjects does not stop it."""
+    with RefjsServer() as server:
+        _request(server, "CREATE.USER", {"name": "USER", "subjects": [subject], "no_ack": True})
+        files = [corpus.VECTORS.parent / "runner.mjs", server.url, corpus.VECTORS / "basics" / "delivery.json"]
+        assert subprocess.run([node(), *map(str, files)], check=False).returncode == code
         assert _list_streams(server) == {"USER": 0}

@@ -170,6 +170,9 @@ def test_reports_show_the_finding_and_a_baseline_excuses_it(tmp_path: Path, caps
     assert "0 of 1 applicable scenarios" in files["markdown"].read_text()
     assert "\x1b" not in capsys.readouterr().out
     assert main([*shlex.split(finding["command"])[1:], "--baseline", str(files["write-baseline"])]) == 0
+    files["write-baseline"].write_text('{"subscribe/none": "see our tracker"}')
+    assert conform(*options, f"--write-baseline={files['write-baseline']}") == 1
+    assert json.loads(files["write-baseline"].read_text()) == {"subscribe/none": "see our tracker"}
 
 
 def test_baseline_of_0_5_0_excuses_the_renamed_faults(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -19,7 +19,7 @@ from refjs.conform.flags import (
     add_target_and_scorecard_flags,
     target_url_from_args,
 )
-from refjs.conform.hunting.confirmation import read_control_version, reproduce_findings
+from refjs.conform.hunting.confirmation import examine_control, reproduce_findings
 from refjs.conform.hunting.hunt import Hunt
 from refjs.conform.language.limits import MAX_HOURS, MAX_SEED
 from refjs.conform.language.vector import VectorError
@@ -123,7 +123,8 @@ def run(args: argparse.Namespace, console: Console) -> int:
     with SearchRun() as search:
         try:
             with search.playing(activity) as progress:
-                hunt.results.control_version = read_control_version(args.control) if args.control else ""
+                if args.control:
+                    examine_control(hunt.results, args.control)
                 hunt.run(args.budget)
         except (TargetError, VectorError, OSError) as error:
             if not hunt.results.failures:

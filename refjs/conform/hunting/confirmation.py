@@ -69,10 +69,11 @@ def _detect_crash(finding: Deviation, results: Results) -> Deviation:
     return tried if tried.fatal else finding
 
 
-def read_control_version(command: str) -> str:
-    """Return the version that the control reports. Raise ``TargetError`` if it does not start."""
+def examine_control(results: Results, command: str) -> None:
+    """Record the version and the features that the control reports. Raise ``TargetError`` if it does not start."""
     with OwnedServer(command) as control:
-        return probe_version_and_features(link_factory(control.target)).version
+        found = probe_version_and_features(link_factory(control.target))
+    results.control_version, results.control_features = found.version, found.features
 
 
 def _must_run_alone(finding: Deviation) -> bool:

@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
-from refjs.conform.check_server import link_factory, open_target_server
+from refjs.conform.check_server import link_factory, list_shared_servers, open_target_server
 from refjs.conform.clusters import actions
 from refjs.conform.connections.link import TargetError
 from refjs.conform.connections.redaction import Secrets
@@ -39,6 +39,7 @@ from refjs.conform.reports.identity import symptom_of
 from refjs.conform.reports.summary import describe_failure
 from refjs.conform.running.interpreter import VectorRun
 from refjs.conform.running.run import Outcome, Verdict, issue_token, probe_version_and_features
+from refjs.conform.running.shared_server import refuse_capturing_streams
 from refjs.conform.traces import trace
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.run import TraceDeviation
@@ -53,7 +54,7 @@ _EXIT_CODES: Final = {
     0: "the server behaves correctly",
     1: "the server shows the difference, or it crashed",
     2: "the server differs only in other ways, or the test needs --start",
-    3: "the server is unreachable",
+    3: "the server is unreachable, or has a stream that would store messages of the test",
 }
 _DEFAULT_URL: Final = "nats://127.0.0.1:4222"
 _COPIES: Final = 5
@@ -86,7 +87,8 @@ def reproduce(test: Mapping[str, Any], arguments: Sequence[str] | None = None) -
     """Run a reproduction against the server that the command line names, print the result, and return the exit code.
 
     ``test`` is the value that a report's program embeds. The exit code is 1 if the server shows the difference, 0 if it
-    behaves correctly, 2 if another problem kept the test from deciding, and 3 if the server is unreachable.
+    behaves correctly, 2 if another problem kept the test from deciding, and 3 if the server is unreachable or
+    has a stream that would store messages of the test.
     """
     parser = argparse.ArgumentParser(
         description="Check a NATS server for one bug.",
@@ -100,6 +102,8 @@ def reproduce(test: Mapping[str, Any], arguments: Sequence[str] | None = None) -
     args = parser.parse_args(arguments)
     url = args.url or (None if args.start else _DEFAULT_URL)
     try:
+        for shared in list_shared_servers([url], args.start):
+            refuse_capturing_streams(shared)
         result, text, log = run_reproduction_once(test, url, args.start)
         if args.control is not None:
             result, text, log = _repeat_with_control(test, url, args.start, args.control, Attempt(result, text, log))

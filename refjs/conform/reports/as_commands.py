@@ -24,6 +24,12 @@ _CREATE: Final = re.compile(r"\$JS\.API\.STREAM\.(?:CREATE|RESTORE)\.(.+)")
 _WIDTH: Final = 116
 _START: Final = 'nats-server -js -a 127.0.0.1 -p "$PORT" -sd "$STORE" 2>>"$STORE/log" & sleep 1'
 _PREPARE: Final = ("PORT=${PORT:-4222} STORE=$(mktemp -d)", 'export NATS_URL="nats://127.0.0.1:$PORT"', _START)
+_GUARDS: Final = (
+    'nats() { command nats --no-context --server="${NATS_URL:-nats://127.0.0.1:4222}" "$@"; }',
+    """nats request --raw '$JS.API.STREAM.NAMES' '' | grep -q '"streams": *\\[ *"' &&""",
+    "  { echo 'The account has streams that these commands could change: use an empty one.'; exit 3; }",
+)
+"""These lines keep the commands from the server of the selected context, and from a user's streams."""
 _TOO_EXACT: Final = re.compile(
     r"\{\{|\{(?:@|time )?\w+\}|\$FI|Nats-(?:TTL|Schedule|Batch)|no_ack|"
     r'(?:age|wait|window|expires|threshold|timeout)":\d{1,10}\b'
@@ -46,12 +52,12 @@ def render_nats_commands(finding: Deviation) -> str:
     if not all(commands):
         return ""
     restarts = any(isinstance(each, Restart) for each in steps)
-    lines = [format_comment(describe_harm(finding)), *(_PREPARE if restarts else ()), *commands]
+    lines = [format_comment(describe_harm(finding)), "(", *(_PREPARE if restarts else ()), *_GUARDS, *commands]
     lines.append(format_comment(describe_failure(finding)))
     created = (_CREATE.fullmatch(_fill_prefix(each.subject, prefix)) for each in steps if isinstance(each, Request))
     streams = dict.fromkeys(each[1] for each in created if each)
     lines += ["kill $!"] if restarts else [shlex.join(["nats", "stream", "rm", "-f", name]) for name in streams]
-    return "".join(f"{line}\n" for line in lines)
+    return "".join(f"{line}\n" for line in (*lines, ")"))  # The subshell keeps ``exit`` from closing a terminal.
 
 
 def format_comment(text: str) -> str:

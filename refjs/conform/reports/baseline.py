@@ -51,6 +51,11 @@ def read(path: Path | None) -> Mapping[str, str]:
     return {str(name): str(reason) for name, reason in excused.items()}
 
 
+def read_earlier_reasons(path: Path | None) -> Mapping[str, str]:
+    """Return the entries of a baseline that is about to be written again. Raise ``BaselineError`` if it is invalid."""
+    return read(path) if path is not None and path.is_file() and path.stat().st_size else {}
+
+
 def group_and_apply_baseline(
     baseline: Mapping[str, str], failures: Sequence[Deviation], report: Report | None
 ) -> list[Deviation]:
@@ -126,11 +131,12 @@ def find_unmatched_entries(baseline: Mapping[str, str], findings: Iterable[Devia
 
 
 def write(path: Path, findings: Iterable[Deviation]) -> None:
-    """Write every failure of ``findings`` to ``path``. A failure that is already excused keeps its reason."""
-    entries: dict[str, str] = {}
+    """Write every failure of ``findings`` to ``path``. A failure keeps the reason that this file or another gave it."""
+    earlier, entries = read_earlier_reasons(path), dict[str, str]()
     for finding in findings:
         summary = describe_failure(finding)
-        entries |= {
-            _baseline_entry_name(each): summary if each.excused is None else each.excused for each in finding.failures
-        }
+        for each in finding.failures:
+            names = _baseline_entry_name(each), each.vector, *(other.id for other in (each, *finding.failures))
+            reason = summary if each.excused is None else each.excused
+            entries[names[0]] = next((earlier[name] for name in names if name in earlier), reason)
     path.write_text(json.dumps(entries, indent=2, ensure_ascii=False) + "\n", "utf-8", errors="backslashreplace")

@@ -135,7 +135,7 @@ def evaluate_results(
     fixes = [redact_failure(each, secrets) for each in results.fixes if strict or each.imitation is None]
     with catch_and_record_errors(results.errors, "grouping the probable fixes"):
         fixes = group_into_findings(fixes, None)
-    card = None if verdicts is None else scorecard_of(verdicts, new, wanted)
+    card = None if verdicts is None else scorecard_of(verdicts, new, wanted, results.control_features)
     return Judgement(
         target=redacted_target_name(results.url, results.start),
         new=new,

@@ -142,7 +142,9 @@ def _write_report_files(args: argparse.Namespace, judged: Judgement, results: Re
     write(args.junit, "JUnit")
     write(args.html, "HTML")
     write(args.json, "JSON")  # This report comes last, so that it lists any internal error in the others.
-    if args.write_baseline is not None:
+    # The baseline of an unfinished run would lose the failures that it has not reached, and their reasons.
+    is_unfinished = results.interrupted or (results.verdicts is not None and bool(results.verdicts.lost))
+    if args.write_baseline is not None and not (is_unfinished and baseline.read_earlier_reasons(args.write_baseline)):
         baseline.write(args.write_baseline, [*judged.new, *judged.unconfirmed, *judged.excused])
 
 

@@ -29,6 +29,7 @@ class Results:
     control: str | None = None
     """The command that starts the control. If it is set, each failure is a difference from that server."""
     control_version: str = ""
+    control_features: frozenset[str] = frozenset()
     jobs: int = 8
     deadline: float = float("inf")
     """The monotonic time after which no further reproduction starts."""
