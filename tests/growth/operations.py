@@ -13,7 +13,7 @@ from typing import Final
 from refjs.core.types.time_text import format_time
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.core.wire import headers
-from tests.growth.states import ACK_WAIT, DUPLICATE_WINDOW, FILTER_SHARE, FILTERED, State, header, list_keys
+from tests.growth.states import ACK_WAIT, DUPLICATE_WINDOW, FILTER_SHARE, FILTERED, GROUP, State, header, list_keys
 
 Action = Callable[[State], object]
 
@@ -198,6 +198,13 @@ def _keep_writing(state: State) -> None:
         state.net.run(MILLISECOND // 10)
 
 
+def _connect_and_leave(state: State) -> None:
+    client = state.net.connect("n1")
+    client.sub("s.*.x")
+    client.pub("s.new.x")
+    client.leave()
+
+
 def _publish_burst(state: State) -> None:
     state.client.send(b"".join(b"PUB s.many.%d 1\r\nx\r\n" % (number % 2) for number in range(100)))
     _publish("s.many.0")(state)
@@ -234,7 +241,7 @@ def _watch_key_updates(state: State) -> None:
 
 def _change_leader(state: State) -> None:
     state.require("STREAM.LEADER.STEPDOWN.S")
-    state.run_until(lambda: state.net.leader("S") not in ("", "n1"))
+    state.run_until(lambda: state.net.leader(GROUP) not in ("", "n1"))
 
 
 def _change_meta_leader(state: State) -> None:
@@ -245,6 +252,7 @@ def _change_meta_leader(state: State) -> None:
 _NEW: Final = _create_consumer()
 _FAR: Final = "2100-01-01T00:00:00Z"
 OPERATIONS: Final = {
+    "connect and leave": Operation(_connect_and_leave, is_small=True),
     "account info": Operation(_request("INFO")),
     "stream create": Operation(_create_stream),
     "stream delete": Operation(_request("STREAM.DELETE.S")),

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from refjs.core.account.config import (
@@ -10,11 +11,13 @@ from refjs.core.account.config import (
     JetStreamLimits,
     MappingConfig,
     MapTarget,
+    Permissions,
     SecurityConfig,
     ServiceExport,
     ServiceImport,
     StreamExport,
     StreamImport,
+    SubjectRule,
     UserConfig,
 )
 from refjs.core.engine.server_quota import JetStreamBounds
@@ -51,17 +54,52 @@ _EXPORTER: Final = AccountConfig(
 _IMPORTER: Final = AccountConfig(
     "B", stream_imports=(StreamImport("A", "s.>"),), service_imports=(ServiceImport("A", "$JS.API.>", to="A.API.>"),)
 )
-SETTINGS: Final = {
-    "defaults": Settings(),
-    "encryption": Settings(is_encrypted=True),
-    "compression": Settings(stream={"compression": "s2"}),
-    "sync_interval": Settings({"sync_always": False}),
-    "server limits": Settings({"bounds": JetStreamBounds(_PLENTY, _PLENTY)}),
-    "account limits": _configure_accounts(AccountConfig("A", users=_USER, jetstream=_LIMITS)),
-    "account tiers": _configure_accounts(
-        AccountConfig("A", users=_USER, jetstream=JetStreamLimits(), jetstream_tiers=(("R1", _LIMITS), ("R3", _LIMITS)))
+_OWNER: Final = AccountConfig("A", users=_USER, jetstream=JetStreamLimits())
+
+
+def _configure_many_accounts(size: int) -> Settings:
+    others = [
+        AccountConfig(f"A{number}", users=(UserConfig(f"u{number}", "p"),), jetstream=_LIMITS)
+        for number in range(size // 15)
+    ]
+    return _configure_accounts(_OWNER, *others)
+
+
+def _configure_many_permissions(size: int) -> Settings:
+    subjects = [f"other.{number}.*" for number in range(size // 5)]
+    rule = SubjectRule((*subjects, ">"), tuple(f"denied.{each}" for each in subjects))
+    return _configure_accounts(
+        replace(_OWNER, users=(UserConfig("user", "user", permissions=Permissions(rule, rule)),))
+    )
+
+
+def _configure_many_imports(size: int) -> Settings:
+    numbers = range(size // 15)
+    importer = replace(
+        _OWNER,
+        stream_imports=tuple(StreamImport("B", f"news.{each}.>") for each in numbers),
+        service_imports=tuple(ServiceImport("B", f"help.{each}") for each in numbers),
+        mappings=tuple(MappingConfig(f"old.{each}", (MapTarget(f"new.{each}"),)) for each in numbers),
+    )
+    exporter = AccountConfig("B", stream_exports=(StreamExport("news.>"),), service_exports=(ServiceExport("help.>"),))
+    return _configure_accounts(importer, exporter)
+
+
+SETTINGS: Final[dict[str, Callable[[int], Settings]]] = {
+    "defaults": lambda _size: Settings(),
+    "encryption": lambda _size: Settings(is_encrypted=True),
+    "compression": lambda _size: Settings(stream={"compression": "s2"}),
+    "sync_interval": lambda _size: Settings({"sync_always": False}),
+    "server limits": lambda _size: Settings({"bounds": JetStreamBounds(_PLENTY, _PLENTY)}),
+    "account limits": lambda _size: _configure_accounts(replace(_OWNER, jetstream=_LIMITS)),
+    "account tiers": lambda _size: _configure_accounts(
+        replace(_OWNER, jetstream_tiers=(("R1", _LIMITS), ("R3", _LIMITS)))
     ),
-    "exports": _configure_accounts(_EXPORTER, _IMPORTER),
-    "domain": Settings({"domain": "hub"}),
-    "advisories": Settings(watched="$JS.EVENT.>"),
+    "exports": lambda _size: _configure_accounts(_EXPORTER, _IMPORTER),
+    "domain": lambda _size: Settings({"domain": "hub"}),
+    "advisories": lambda _size: Settings(watched="$JS.EVENT.>"),
+    "many accounts": _configure_many_accounts,
+    "many permissions": _configure_many_permissions,
+    "many imports": _configure_many_imports,
 }
+"""The settings for a state of a given size. The last ones grow with it, as a further direction."""

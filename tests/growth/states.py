@@ -23,6 +23,8 @@ from tests.growth.settings import SETTINGS
 ACK_WAIT: Final = 20 * SECOND
 DUPLICATE_WINDOW: Final = 15 * SECOND
 BODY_SIZE: Final = 16 << 10
+GROUP: Final = "/S-"
+"""The part of a Raft group's name that identifies the stream. The names of other groups have random letters."""
 _PER_READ: Final = 20
 FILTERED: Final = 3
 """The number of consumers in the direction ``filters``."""
@@ -49,7 +51,7 @@ class State:
 
     def __init__(self, setup: Setup, size: int, limits: TurnLimits, sizes: Sizes, compact_entries: int) -> None:
         self.setup, self.size = setup, size
-        settings = SETTINGS[setup.settings]
+        settings = SETTINGS[setup.settings](size)
         self.net = Servers(setup.replicas, limits, sizes, compact_entries, settings)
         if setup.replicas > 1:
             self.net.elect()
@@ -67,7 +69,7 @@ class State:
             self.config["max_msgs_per_subject"] = 1
         self.require("STREAM.CREATE.S", self.config)
         if setup.replicas > 1:
-            self.net.crown("n1", "S")
+            self.net.crown("n1", GROUP)
         self.client.sub("inbox")
         for name, policy in (("EACH", "explicit"), ("ALL", "all")):
             self.add_consumer(name, ack_policy=policy)

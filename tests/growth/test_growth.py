@@ -38,6 +38,7 @@ _FORMER_FAULTS: Final = {
     Setup(("filters", "keys"), storage="memory"): ["publish, every key with waiting pulls", "pull, many filters"],
     Setup(("readers", "messages"), storage="memory"): ["purge, filter", "publish, burst at max_msgs"],
     Setup(("readers", "pending"), storage="memory", retention="interest"): ["ack all, last reader"],
+    Setup(("subscriptions",), storage="memory", settings="many permissions"): ["connect and leave"],
     Setup(("tail",), replicas=3): ["checkpoint"],
     Setup(("messages",), replicas=3): ["publish, rollup all"],
 }

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final, assert_never, final
 
 from refjs.core.account.account import Account
-from refjs.core.account.config import NO_LIMIT
+from refjs.core.account.config import NO_LIMIT, Permissions
 from refjs.core.account.connection_kind import ConnectionKind, Cookies
 from refjs.core.account.permissions import CompiledPermissions, SubjectLists
 from refjs.core.account.verdict import Admitted, Hashed, LoginRefused, Undecided, Verdict
@@ -33,6 +33,7 @@ _PROTOCOLS: Final = (0, 1)
 _HELD_BYTES: Final = 8 << 20
 _HELD_MAX: Final = 1 << 16
 """The maximum number of bytes and of operations that the server buffers for a client whose login is pending."""
+_SHARED_LISTS_MAX: Final = 64
 
 
 @final
@@ -44,6 +45,8 @@ class Logins:
         self._timers: dict[ConnId, Timer] = {}
         self._pending_grants: dict[ConnId, Admitted] = {}
         """The login result that each connection will receive if its pending password check succeeds."""
+        self._lists: dict[Permissions, SubjectLists] = {}
+        """The compiled permissions of recent logins. A long list would otherwise be indexed for each connection."""
         self.authenticator = authenticator
         self.of_websockets: StaticUsers | None = None
         """The authenticator for WebSocket clients, if the WebSocket listener has its own users (CFG-WS-005)."""
@@ -149,6 +152,10 @@ class Logins:
         """
         connection.admitted = admitted
         permissions = admitted.permissions
+        if permissions is not None and lists is None:
+            if len(self._lists) >= _SHARED_LISTS_MAX:
+                self._lists.clear()
+            lists = self._lists.setdefault(permissions, SubjectLists(permissions))
         clock, profile = self._engine.time, self._engine.profile
         connection.rights = None if permissions is None else CompiledPermissions(permissions, clock, lists, profile)
         connection.responder = connection.rights if permissions and permissions.responses else None
