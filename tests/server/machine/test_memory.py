@@ -134,6 +134,18 @@ def test_continuous_disconnects_trigger_a_cleanup_every_ten_seconds() -> None:
     assert len(scene.tidied) == 2
 
 
+@given(st.lists(st.tuples(st.sampled_from([0.001, 0.3, 4.0]), st.sampled_from([0, 100])), min_size=1, max_size=20))
+def test_last_disconnect_is_followed_by_a_cleanup_however_slow_the_machine_is(steps: list[tuple[float, int]]) -> None:
+    """Cleanups in the middle of a long burst may free nothing. That postpones the last one, but never cancels it."""
+    scene = Scene()
+    scene.takes = 0.01
+    for stall, scene.freed in steps:
+        scene.leave(scene.loop.now + stall)
+    last = scene.loop.now
+    scene.loop.turn(last + 101)
+    assert scene.tidied[-1] >= round(last, 1)
+
+
 def test_no_cleanup_without_disconnects() -> None:
     """No timer is set if no client has disconnected."""
     scene = Scene()
