@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
-from typing import Final
+from typing import Any, Final
 
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.core.wire import client as wire
@@ -23,6 +23,8 @@ _LINK_GRACE: Final[Nanos] = 2 * SECOND
 _TRANSFER_MAX: Final[Nanos] = 30 * SECOND
 _SIZES: Final = (500, 2_000, MAX_PAYLOAD // 2)
 _TOO_MANY: Final = 429
+_TOO_LARGE: Final = 10199
+_TOO_MANY_BATCHES: Final = 10210
 
 
 def _keep_publishing(site: FlowSite, client: FlowClient, subject: str, is_done: Callable[[], bool]) -> Steps[None]:
@@ -100,7 +102,7 @@ def send_burst_of_reads(site: FlowSite) -> Steps[None]:
 def fill_atomic_batches(site: FlowSite) -> Steps[None]:
     """Add to open atomic batches until a message is refused. A batch of ordinary size can be committed afterwards."""
     client, batches = site.connect(pick_one(site.rng, site.hub)), site.rng.between(1, 5)
-    size, number, reply = pick_one(site.rng, _SIZES[1:]), 0, dict[str, object]()
+    size, number, reply = pick_one(site.rng, _SIZES[1:]), 0, dict[str, Any]()
     while "error" not in reply:
         held = number * size
         site.require(held <= site.held_bytes, "atomic batches", f"at most {site.held_bytes} bytes", f"{held} were open")
@@ -110,6 +112,8 @@ def fill_atomic_batches(site: FlowSite) -> Steps[None]:
         ]
         reply = yield from site.request(client, "HUB.a", bytes(size), _PROMPT, headers.build(b"", pairs))
         number += 1
+    error = _TOO_LARGE if batches == 1 else _TOO_MANY_BATCHES
+    site.require(reply["error"]["err_code"] == error, "atomic batches", f"error {error}", f"the reply was {reply}")
     pairs = [(b"Nats-Batch-Id", b"small"), (b"Nats-Batch-Sequence", b"1"), (b"Nats-Batch-Commit", b"1")]
     reply = yield from site.request(client, "HUB.a", b"x", _PROMPT, headers.build(b"", pairs))
     site.require(reply.get("seq") == 1, "commit of a small batch", "the sequence 1", f"the reply was {reply}")

@@ -134,8 +134,8 @@ class AtomicBatches:
             return None
         if batch is None:
             return table.ATOMIC_PUBLISH_TOO_MANY_INFLIGHT
-        self._abandon_batch(batch_id, "large")
         is_alone = batch.size + size > limits.held_bytes
+        self._abandon_batch(batch_id, "large")
         too_large = table.ATOMIC_PUBLISH_TOO_LARGE_BATCH.filled(len(batch.messages))
         return too_large if is_alone else table.ATOMIC_PUBLISH_TOO_MANY_INFLIGHT
 
