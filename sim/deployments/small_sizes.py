@@ -15,15 +15,23 @@ from sim.world.setup import ALL_SIZES, SizeGroup
 
 _SMALL: Final[Mapping[SizeGroup, Mapping[str, int]]] = {
     SizeGroup.PAGES: {"page_rows": 8},
-    SizeGroup.CACHES: {"cached_pages": 2, "cached_messages": 4, "cached_bytes": 8_000},
+    SizeGroup.CACHES: {"cached_pages": 2, "cached_messages": 4, "cached_bytes": 8_000, "recent_entry_bytes": 1_000},
     SizeGroup.SEGMENTS: {
         "segment_bytes": 1_024,
         "segment_checkpoints": 1,
         "wasted_bytes": 2_048,
         "metadata_log_bytes": 300,
+        "raft_log_bytes": 64_000,
+        "downloaded_bytes": 2_048,
+        "timed_checkpoint_bytes": 2_000,
         "inline_snapshot_bytes": 600,
     },
-    SizeGroup.BLOCKS: {"disk_block_bytes": 128, "compressed_block_bytes": 256, "write_bytes": 400},
+    SizeGroup.BLOCKS: {
+        "disk_block_bytes": 128,
+        "compressed_block_bytes": 256,
+        "write_bytes": 400,
+        "append_bytes": 1_000,
+    },
     SizeGroup.TURNS: {"backlog_bytes": 2_048},
     SizeGroup.STEPS: {"chunk": 2, "sorted_at_once": 4, "moved_messages": 3, "snapshot_steps": 2, "delivery_run": 1},
 }

@@ -58,11 +58,6 @@ _FLIPS_MAX: Final = 8
 
 The repair tries every combination of the differing bits, so each additional bit doubles the running time.
 """
-_RECENT: Final = 1 << 20
-"""The number of bytes of recent log entries to keep in memory for lagging followers.
-
-The recent entries can grow to twice the configured size before the oldest are evicted from memory.
-"""
 
 
 @final
@@ -256,6 +251,7 @@ class DiskStore(Store):
         sizes: Sizes = DEFAULT_SIZES,
     ) -> None:
         self._disk = disk
+        self._recent = sizes.recent_entry_bytes
         self._hard_states_max = sizes.disk_block_bytes
         self.wal = Wal(disk, *(position or (f"{name}/log", None)))
         self._hard_states = (f"{name}/ballot.a", f"{name}/ballot.b")
@@ -395,10 +391,14 @@ class DiskStore(Store):
         self._past.delete_old_logs()
 
     def spare(self, base: int) -> int:
-        if self.wal.records_size <= 2 * _RECENT:
+        if self.wal.records_size <= 2 * self._recent:
             return base
         stretch = self.wal.record_reader()
-        return stretch.lowest_index_for_tail_size(_RECENT) if stretch.bytes_after_index(base) > 2 * _RECENT else base
+        return (
+            stretch.lowest_index_for_tail_size(self._recent)
+            if stretch.bytes_after_index(base) > 2 * self._recent
+            else base
+        )
 
     def kept(self, snapshot: Snapshot) -> Snapshot:
         return Snapshot(snapshot.index, snapshot.term, snapshot.members, b"")

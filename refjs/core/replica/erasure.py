@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterator
-from typing import Final
 
 from refjs.core.replica.stream_bodies import StreamBodies
 from refjs.core.storage.body_store import LostBodyError
@@ -20,8 +19,6 @@ from refjs.core.stream.search import PAGE_WORK
 from refjs.core.stream.store import MessageStore
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.steps import Steps, sort_in_steps
-
-_PIECE: Final = 64 << 10
 
 
 def mark_for_erasure(bodies: StreamBodies, message: StoredMessage) -> bool:
@@ -60,7 +57,8 @@ def erase_stray_records(store: MessageStore, bodies: StreamBodies) -> Steps[None
                     bodies.compress_whole_segment(expanded)
                 expanded = number
             live = yield from _find_live_record_offsets(store, bodies, number)
-            for strays in _split_range((first, last), segments.first_offset_and_salt(number)[0], live):
+            begin, piece = segments.first_offset_and_salt(number)[0], 2 * store.sizes.compressed_block_bytes
+            for strays in _split_range((first, last), begin, live, piece):
                 erase_unused_records_in_range(segments, number, strays, live)
                 yield PAGE_WORK
             segments.usage.clear_stray_record_range(number)
@@ -72,10 +70,10 @@ def erase_stray_records(store: MessageStore, bodies: StreamBodies) -> Steps[None
     segments.usage.is_erasing = False
 
 
-def _split_range(strays: tuple[int, int], begin: int, live: list[int]) -> Iterator[tuple[int, int]]:
+def _split_range(strays: tuple[int, int], begin: int, live: list[int], piece: int) -> Iterator[tuple[int, int]]:
     """Yield ``strays`` in pieces that meet at records in use. The checkpoint before ``begin`` stays in one piece."""
     first, last = strays
-    while (at := bisect_left(live, max(first, begin) + _PIECE)) < len(live) and live[at] < last:
+    while (at := bisect_left(live, max(first, begin) + piece)) < len(live) and live[at] < last:
         yield first, live[at]
         first = live[at]
     yield first, last

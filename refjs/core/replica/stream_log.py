@@ -40,7 +40,7 @@ from refjs.core.storage.body_store import LostBodyError
 from refjs.core.storage.cipher import Cipher
 from refjs.core.storage.disk import Disk, DiskError
 from refjs.core.storage.headroom import as_headroom_disk
-from refjs.core.storage.log import TIMED_CHECKPOINT_MAX, Log
+from refjs.core.storage.log import Log
 from refjs.core.storage.segment_usage import scale_segment_size
 from refjs.core.storage.segments import ALL, Segments
 from refjs.core.stream import compaction, paging
@@ -476,7 +476,7 @@ class StreamLog(Log[GroupEntry]):
         return not self.is_checkpointed() or (self._has_moved and not self._ended and not self._is_paused)
 
     def needs_checkpoint(self) -> bool:
-        return not self.is_checkpointed() and self._checkpoint_size <= TIMED_CHECKPOINT_MAX
+        return not self.is_checkpointed() and self._checkpoint_size <= self._sizes.timed_checkpoint_bytes
 
     def begin_checkpoint(self) -> None:
         # Each checkpoint starts a file, so the small files are merged first.

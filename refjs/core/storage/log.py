@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from typing import Final, Protocol, final
+from typing import Protocol, final
 
 from refjs.core.storage.cipher import Cipher
 from refjs.core.storage.codec import CorruptData
@@ -20,9 +20,6 @@ from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.steps import Steps, finish
 from refjs.core.types.units import Nanos
-
-TIMED_CHECKPOINT_MAX: Final = 1 << 20
-"""A larger checkpoint would delay clients, so only the size of the log or a shutdown causes the next one."""
 
 
 class Codec[E](Protocol):

@@ -28,6 +28,8 @@ class Sizes:
     """The number of messages in memory above which a stream moves older messages to disk."""
     cached_bytes: int = 4 << 20
     """The number of newly cached body bytes above which a stream moves all its messages to disk."""
+    recent_entry_bytes: int = 1 << 20
+    """The bytes of recent Raft entries that stay in memory for lagging followers. They can grow to twice as many."""
 
     segment_bytes: int = 3 << 20
     """The minimum size that a segment of a standalone server reaches before a new segment is started.
@@ -41,6 +43,15 @@ class Sizes:
     """The unused disk space that a replica tolerates. A stream that adds and removes messages always has some."""
     metadata_log_bytes: int = 1 << 20
     """The size by which a standalone server's metadata log may exceed two snapshots before it is compacted."""
+    raft_log_bytes: int = 64 << 20
+    """The size at which a Raft log is considered for compaction, regardless of its number of entries.
+
+    The log of a stream is compacted at a quarter of this size, because its snapshot holds only an index.
+    """
+    downloaded_bytes: int = 8 << 20
+    """The size at which a segment with the messages of a snapshot is completed."""
+    timed_checkpoint_bytes: int = 1 << 20
+    """A larger checkpoint would delay clients, so only the size of the log or a shutdown causes the next one."""
     inline_snapshot_bytes: int = 32 << 10
     """The size from which a replica's snapshot is stored in its own file.
 
@@ -52,7 +63,9 @@ class Sizes:
     compressed_block_bytes: int = 32 << 10
     """The number of bytes that are compressed together. A sequential read asks for twice as many."""
     write_bytes: int = 1 << 20
-    """The number of message bytes that are collected for one write, or for one log entry of a restore."""
+    """The number of message bytes that are collected for one write, one log entry of a restore, or one repair."""
+    append_bytes: int = 256 << 10
+    """The bytes of entries in one Raft message. One turn applies as many, so that it keeps up with its input."""
 
     backlog_bytes: int = 4 << 20
     """The bytes that may wait for a disk, a quorum or a reader before their senders wait too (docs/decisions/0037)."""

@@ -25,7 +25,7 @@ from refjs.core.replica.entries import GroupEntry
 from refjs.core.replica.locations import has_messages
 from refjs.core.replica.replica import Replica
 from refjs.core.storage.disk import DiskError, Unreadable
-from refjs.core.storage.log import TIMED_CHECKPOINT_MAX, Codec, Log
+from refjs.core.storage.log import Codec, Log
 from refjs.core.storage.segment_usage import scale_segment_size
 from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.message import StoredMessage
@@ -34,16 +34,8 @@ from refjs.core.types.units import MILLISECOND, Nanos, Seq, ServerId
 
 _NOTICE_DELAY: Final = 15 * MILLISECOND
 """How long the followers of a stream may be unaware of a commit. In a busy stream, the next entry comes sooner."""
-_LARGE: Final = 64 << 20
-"""The size in bytes at which a Raft log is considered for compaction, regardless of its number of entries."""
 _JOURNAL_MAX: Final = 4096
 """The number of applied entries after which the sequence journal is written without waiting for its periodic flush."""
-_LARGE_INDEX: Final = 16 << 20
-"""The compaction threshold in bytes for the Raft log of a stream.
-
-Stream logs are compacted sooner than the meta log, because a stream's snapshot holds only an index and is cheap to
-write.
-"""
 _PROPOSAL_OVERHEAD: Final = 256
 _APPLIED_PER_COPIED: Final = 4
 """A compaction copies the unapplied entries. It must drop at least this many times their size."""
@@ -321,7 +313,7 @@ class Group:
         """
         if self.body_store is not None and self.body_store.is_unused:
             return self.entries() > 0 or self.has_other_voters()
-        large = _LARGE if self.body_store is None else _LARGE_INDEX // 2
+        large = self.work.log_bytes if self.body_store is None else self.work.log_bytes // 8
         entries = self.entries()
         return entries >= entries_max or (entries > 0 and self.raft.state.store.entries_size >= large)
 
@@ -336,7 +328,8 @@ class Group:
         raft = self.raft
         position = raft.peers.index(raft.me) if raft.me in raft.peers else 0
         if self.body_store is not None:
-            size = min(size, max(_LARGE_INDEX, 2 * scale_segment_size(size), 4 * self.body_store.checkpoint_size))
+            least = self.work.log_bytes // 4
+            size = min(size, max(least, 2 * scale_segment_size(size), 4 * self.body_store.checkpoint_size))
         return 8 * raft.state.store.entries_size >= (4 + position) * size
 
     def has_other_voters(self) -> bool:
@@ -461,7 +454,7 @@ class GroupLog[E](Log[E]):
         group = self._group
         if group.has_other_voters() or not group.can_checkpoint():
             return False
-        return group.stream_body_store.checkpoint_size <= TIMED_CHECKPOINT_MAX
+        return group.stream_body_store.checkpoint_size <= group.stream_body_store.sizes.timed_checkpoint_bytes
 
     def begin_checkpoint(self) -> None:
         self._group.stream_body_store.plan_snapshot()

@@ -57,8 +57,6 @@ _VERSION: Final = 3
 _CURRENT_HEAD: Final = _INDEX_MARK + encode_varint(_VERSION)
 CHECKPOINTS: Final = "checkpoint."
 """The prefix of the files in the body store's directory that hold a large index snapshot."""
-_DOWNLOADED_MAX: Final = 8 << 20
-"""The size in bytes at which a segment with the messages of a snapshot is completed."""
 
 
 def is_index_snapshot(state: bytes) -> bool:
@@ -207,7 +205,7 @@ class GroupBodies(BodyStore):
 
     def rotate_segment_if_full(self) -> None:
         """Complete the current segment if a download has filled it. The fsync keeps the final one short."""
-        if self.segments.size >= _DOWNLOADED_MAX:
+        if self.segments.size >= self.sizes.downloaded_bytes:
             self.segments.split()
             self._disk.sync_now()
 

@@ -61,12 +61,6 @@ _CLOCKS_DIFFER: Final[Nanos] = 5 * SECOND
 META: Final = "_meta_"
 """The name of the meta group, which includes all servers and replicates the JetStream metadata."""
 
-_READY_BYTES: Final = 1 << 18
-"""The maximum bytes of a stream's committed entries to apply in one ``Node.step`` call.
-
-The limit is at least as large as the input of one ``Node.step`` call, so that applying entries keeps up with receiving
-them.
-"""
 LEFT: Final = "left.d/"
 """The directory that records which Raft groups this server has left.
 
@@ -506,7 +500,7 @@ class ClusterLogs(Logs):
         self, name: str, servers: list[ServerId], *, is_new: bool = False, is_memory: bool = False
     ) -> Group:
         file, cipher = open_raft_log_file(self._disk, name, self._keys, self.sizes).open_with_current_key()
-        memory_files = MemoryStreamFiles(self._disk, name, file, cipher) if is_memory else None
+        memory_files = MemoryStreamFiles(self._disk, name, file, cipher, self.sizes) if is_memory else None
         store = DiskStore(
             memory_files or self._disk, name, (file, cipher), state_elsewhere=name != META, sizes=self.sizes
         )
@@ -529,7 +523,9 @@ class ClusterLogs(Logs):
             window=self._options.window,
             snapshot_part=max(self._options.snapshot_part, len(IN_PARTS)),
             retain_entries=self._options.retain_entries,
-            ready_bytes=0 if name == META else _READY_BYTES,
+            ready_bytes=0 if name == META else self.sizes.append_bytes,
+            batch_bytes=self.sizes.append_bytes,
+            window_bytes=self.sizes.backlog_bytes,
             # The meta leader announces commits immediately, so that all replicas of a new stream exist before the
             # stream's first election.
             prompt_commit=name == META or self._options.prompt_commit,

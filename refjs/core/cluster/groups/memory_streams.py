@@ -27,19 +27,20 @@ from refjs.core.storage.cipher import Cipher
 from refjs.core.storage.disk import Disk
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.storage.write_ahead_log import Wal
+from refjs.core.types.internal_sizes import Sizes
 
 _ALWAYS_ON_DISK: Final = ("/ballot.a", "/ballot.b", "/since")
 _SPARE_ENTRIES: Final = 64
 """The restart log is rewritten once it has this many entries more than two for each consumer."""
-_STEP_BYTES: Final = 2 << 20
-"""The bytes that one turn copies. A turn applies much less, so the copy catches up with a busy stream."""
 
 
 @final
 class MemoryStreamFiles:
     """The ``Disk`` of a memory stream's Raft group, whose log is the file ``log`` in the directory ``group``."""
 
-    def __init__(self, disk: Disk, group: str, log: str, cipher: Cipher | None) -> None:
+    def __init__(self, disk: Disk, group: str, log: str, cipher: Cipher | None, sizes: Sizes) -> None:
+        self._step_bytes = 8 * sizes.append_bytes
+        """The bytes that one turn copies. A turn applies much less, so the copy catches up with a busy stream."""
         self._disk = disk
         self._directory = f"{group}/"
         self._restart_log = Wal(disk, log, cipher)
@@ -101,7 +102,7 @@ class MemoryStreamFiles:
 
     def _copy_step(self) -> bool:
         """Copy the next part of the files, apart from the log and its spare. Return whether the copy has caught up."""
-        self.is_copying, left = True, _STEP_BYTES
+        self.is_copying, left = True, self._step_bytes
         for name in self._list_movable_files(self._current):
             if name in self._list_logs():
                 continue

@@ -79,6 +79,7 @@ class ReplicaWork:
     """The state of proposals, transfers and repairs. ``is_due`` means that ``GroupCompaction`` must look at it."""
 
     def __init__(self, sizes: Sizes, flow: FlowLimits) -> None:  # noqa: PLR0915 - one statement per attribute
+        self.log_bytes = sizes.raft_log_bytes
         self.backlog_full, self.backlog_max = sizes.backlog_bytes, 2 * flow.held_bytes
         """The values of ``backlog_bytes`` at which publishers are paused, and at which the others are refused."""
         self.has_waiting_publishes: Callable[[], bool] = lambda: False

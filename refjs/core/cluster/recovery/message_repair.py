@@ -31,8 +31,7 @@ from refjs.core.types.log_line import Level
 from refjs.core.types.units import SECOND, Nanos, Seq, ServerId
 
 _ASKED_MAX: Final = 1024
-_ANSWER_MAX: Final = 1 << 20
-"""The number of messages in one request, and the approximate number of bytes in its answer."""
+"""The number of messages in one request."""
 _PATIENCE: Final[Nanos] = SECOND
 
 
@@ -132,7 +131,7 @@ def answer_body_request(logs: ClusterLogs, group: Group, host: StreamHost, note:
         # A replica that is behind or broken may still get the message from its log or from a snapshot.
         elif seq <= host.replica.stream.store.last_seq and group.state_health is not ReplicaHealth.BROKEN:
             lacking.append(seq)
-        if size >= _ANSWER_MAX:
+        if size >= logs.sizes.write_bytes:
             break
     writer = Writer()
     writer.u64(group.raft.term)
