@@ -14,9 +14,7 @@ from typing import Final, NamedTuple, final
 from urllib.parse import unquote, unquote_plus
 
 from refjs.core.broker.monitoring.pages import COUNTED, COUNTED_IF_READABLE, Answer
-from refjs.server.commands.flags import is_flag_name
 from refjs.server.machine.gauges import Gauges
-from refjs.support.redaction import REDACTED
 
 type Look = Callable[[str, Mapping[str, str]], Answer | None]
 """A function that returns the monitoring page for a page name and query parameters."""
@@ -113,12 +111,8 @@ class Monitor:
             "HeapObjects": len(gc.get_objects()),
             "NumGC": gc.get_stats()[2]["collections"],
         }
-        return f'{{\n"cmdline": {json.dumps(_list_flag_names())},\n"memstats": {json.dumps(stats)}\n}}\n'
-
-
-def _list_flag_names() -> list[str]:
-    """Return the command line without its values, because no rule could tell every secret from a harmless value."""
-    return [sys.argv[0], *(word if is_flag_name(word) else REDACTED for word in sys.argv[1:])]
+        program = sys.argv[:1]  # No rule could tell every secret among the arguments from a harmless value.
+        return f'{{\n"cmdline": {json.dumps(program)},\n"memstats": {json.dumps(stats)}\n}}\n'
 
 
 def _build_not_found_reply() -> Reply:

@@ -18,6 +18,7 @@ from sim.app.scheduler import Scheduler
 from sim.app.services import PROCESS, Process
 
 _REAL: Final = (sqlite3.connect,)
+_REAL_CLASS: Final = sqlite3.Connection
 _POSITIONAL: Final = ("timeout", "detect_types", "isolation_level", "check_same_thread", "factory")
 _RETRY_SECONDS: Final = 0.01
 _COPY_FUNCTION: Final = "refjs_copy_of"
@@ -45,8 +46,8 @@ def _retry_while_busy(method: Callable[..., Any]) -> Any:
 
 def _redirect_attachments(sql: str) -> str:
     """Return ``sql`` with the file name of each ``ATTACH`` passed through the function that returns its copy."""
-    if not isinstance(sql, str) or "attach" not in sql.lower():
-        return sql  # SQLite reports a wrong type.
+    if "attach" not in str(sql).lower():
+        return sql
     parts, previous, depth = list[str](), ";", None
     for token in _TOKEN.findall(sql):
         word, written = token.upper(), token
@@ -106,7 +107,8 @@ class _ConnectionBase(sqlite3.Connection):
             return
         options |= dict(zip(_POSITIONAL, args, strict=False))
         databases = self.running[-1]
-        super().__init__(databases.find_copy(database), **options | {"timeout": 0, "check_same_thread": False})
+        own: dict[str, Any] = {"timeout": 0, "check_same_thread": False}
+        super().__init__(databases.find_copy(database), **options | own)
         vars(self).update(databases=databases, busy_seconds=options.get("timeout", 5))
         self.create_function(_COPY_FUNCTION, 1, databases.find_copy)
         self.set_authorizer(_refuse_real_attachment)
@@ -143,7 +145,7 @@ class Databases:
         """Make this run's connections open copies, also those of classes that were defined before the run."""
         _ConnectionBase.running.append(self)
         stack.callback(_ConnectionBase.running.pop)
-        for subclass in _ConnectionBase.__bases__[0].__subclasses__():
+        for subclass in _REAL_CLASS.__subclasses__():
             if subclass is not _ConnectionBase and len(subclass.__bases__) == 1:
                 stack.callback(setattr, subclass, "__bases__", subclass.__bases__)
                 subclass.__bases__ = (_ConnectionBase,)

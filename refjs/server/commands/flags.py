@@ -229,11 +229,6 @@ def read_flags(arguments: list[str]) -> tuple[Values, list[str]] | BadFlag:
     return values, rest
 
 
-def is_flag_name(word: str) -> bool:
-    """Return whether a word of the command line is the name of a flag, without a value."""
-    return word.startswith("-") and word.lstrip("-") in _BY_NAME
-
-
 def usage() -> str:
     """Return the help text, which is generated from the flag table."""
     lines = ["", "Usage: nats-server [options]   (as refjs: refjs serve [options])"]

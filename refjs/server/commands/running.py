@@ -146,9 +146,9 @@ async def run_server(
     write_ports_file(server)
     log.write_info("Server is ready")
     try:
-        await asyncio.wait(
-            [ended] if outlives_failure else [ended, server.failure], return_when=asyncio.FIRST_COMPLETED
-        )
+        if outlives_failure:
+            await ended
+        await asyncio.wait((ended, server.failure), return_when=asyncio.FIRST_COMPLETED)
         if server.failure.done():
             return _log_fatal_error(server.failure, log)
         log.write_info("Initiating Shutdown...")
