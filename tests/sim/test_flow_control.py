@@ -24,11 +24,17 @@ pytestmark = pytest.mark.req("PRO-LIV-002", "STR-PUB-010", "CON-DLV-011")
 
 SCENARIO: Final = SCENARIOS["flow_control"]
 NAMES: Final = [each.__name__ for each in SITUATIONS]
+READS_THAT_AWAIT_A_LEASE: Final = (26, 74)
 type Inject = Callable[[pytest.MonkeyPatch], None]
 
 
 @pytest.mark.parametrize(
-    "seed", [*range(2 * len(NAMES)), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(100, 500))]
+    "seed",
+    [
+        *range(2 * len(NAMES)),
+        *READS_THAT_AWAIT_A_LEASE,
+        *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(100, 500)),
+    ],
 )
 def test_slow_party_slows_only_itself(seed: int) -> None:
     """Every situation ends without a violation."""

@@ -87,11 +87,15 @@ class FlowControl:
         """Let the stalled publishers continue. The clock of a test server may never reach the timer."""
         self._timers.set(self._stall_timer, None)
 
+    def hold_input(self, backlog: Backlog) -> None:
+        """Leave the rest of a client's input until ``backlog``, whose replies are still to come, has drained."""
+        self.backlog, self.replied = backlog, max(self.replied, self.replies_max + 1)
+
     def postpone_input(self, connection: Connection, operations: list[Operation]) -> None:
         """Keep a client's operations until it has room for more replies."""
         connection.unhandled += operations
         if not connection.is_paused:
-            self._pause(connection, partial(self._lacks_room, connection))
+            self._pause(connection, self.backlog or partial(self._lacks_room, connection))
 
     def _lacks_room(self, connection: Connection) -> bool:
         return _has_full_output(connection) or self.is_input_held()
@@ -100,7 +104,7 @@ class FlowControl:
         if not self._lacks_room(connection):
             operations, connection.unhandled = connection.unhandled, []
             self.handle_input(connection.id, operations)
-        self.paused[partial(self._lacks_room, connection)] = [connection]
+        self.paused.setdefault(self.backlog or partial(self._lacks_room, connection), []).append(connection)
 
     def pause_sender_if_needed(self, connection: Connection, operations: Sequence[object], now: Nanos) -> None:
         """Pause the connection that has sent ``operations``, if it has added too much to full backlogs."""

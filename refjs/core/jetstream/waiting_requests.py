@@ -14,7 +14,7 @@ from refjs.core.storage.body_store import UnreadableMessage
 from refjs.core.types.message import Message
 from refjs.core.types.units import Nanos
 
-_OVERHEAD: Final = 1024
+REQUEST_OVERHEAD: Final = 1024
 """The bytes that a waiting request counts in addition to its body."""
 
 
@@ -67,7 +67,7 @@ class WaitingRequests:
         return is_full
 
     def _count_bytes(self) -> int:
-        return self._bytes + _OVERHEAD * len(self._queue)
+        return self._bytes + REQUEST_OVERHEAD * len(self._queue)
 
     def _is_congested(self) -> bool:
         """Return whether the senders must wait until the stream's pause has ended."""

@@ -95,6 +95,10 @@ class Log[E](ABC):
         """Call ``retry`` after ``may_read`` has become true or the leader is deposed, unless that takes seconds."""
         retry()
 
+    def count_deferred_reads(self) -> int:
+        """Return the number of reads that wait since ``defer_read``."""
+        return 0
+
     def hands_over(self) -> bool:
         """Return whether this replica is transferring leadership, so that its earlier proposals may still commit."""
         return False

@@ -498,6 +498,9 @@ class GroupLog[E](Log[E]):
         assert self._group.lease is not None, "only a lease makes a read wait"
         self._group.lease.defer_read(retry, now)
 
+    def count_deferred_reads(self) -> int:
+        return 0 if self._group.lease is None else self._group.lease.count_deferred_reads()
+
     def hands_over(self) -> bool:
         raft = self._group.raft
         return raft.state.transfer_to != NOBODY and not raft.halted

@@ -97,6 +97,10 @@ class ReadLease:
         if self._confirmed == self._asked or self._term != self._raft.term:
             self._ask_followers(now)
 
+    def count_deferred_reads(self) -> int:
+        """Return the number of reads that wait for a quorum."""
+        return len(self._waiting)
+
     def note_transfer(self) -> None:
         """Give up the lease for the rest of the term. The successor's election, however late, ends the promises."""
         self._transferred_in, self._expires = self._raft.term, 0

@@ -92,7 +92,7 @@ class DirectGet:
         elif self._waiting.must_wait:
             self._waiting.add(partial(self._answer_request, reply, request))
         elif not self._host.may_read():
-            self._host.log.defer_read(partial(self._answer_request, reply, request), self._engine.now)
+            self._host.defer_read(partial(self._answer_request, reply, request))
         elif not self._engine.flow.has_room_for_reply(self._account, reply):
             self._send_status(reply, b"429 Too Many Requests")
         elif is_multiple or request.next_by_subj or has_wildcards(last_of):

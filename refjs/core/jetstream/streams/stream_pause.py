@@ -30,6 +30,7 @@ from refjs.core.engine.engine import Engine
 from refjs.core.engine.timers import Timer
 from refjs.core.jetstream.account_quota import AccountQuota
 from refjs.core.jetstream.consumers.consumer_host import StreamGroup
+from refjs.core.jetstream.waiting_requests import REQUEST_OVERHEAD
 from refjs.core.replica.entries import GroupEntry
 from refjs.core.storage.body_store import LostBodyError, UnreadableMessage
 from refjs.core.storage.log import Log, LogPause
@@ -53,9 +54,20 @@ class PausedStream(StreamGroup):
     quota: AccountQuota
 
     def may_read(self) -> bool:
-        """Return whether a get may be answered now. Otherwise, the caller passes it to ``Log.defer_read``."""
+        """Return whether a get may be answered now. Otherwise, the caller passes it to ``defer_read``."""
         engine = self.engine
         return not self.leading or engine.cluster_view.rules < RULES_12 or self.log.may_read(engine.now)
+
+    def defer_read(self, retry: Callable[[], None]) -> None:
+        """Call ``retry`` once a get may be answered. The waiting gets are answered together, so they are a backlog."""
+        self.log.defer_read(retry, self.engine.now)
+        if self._awaits_many_replies():
+            self.engine.flow.hold_input(self._awaits_many_replies)
+
+    def _awaits_many_replies(self) -> bool:
+        store = self.replica.stream.store
+        size = store.bytes // max(len(store), 1) + REQUEST_OVERHEAD
+        return self.log.count_deferred_reads() * size > self.engine.options.sizes.backlog_bytes
 
     @abstractmethod
     def propose_and_pause(self, entry: GroupEntry) -> None:
