@@ -8,7 +8,7 @@ import pytest
 
 from refjs.core.subject.index import SubjectTree
 from refjs.support.core_build import COMPILED
-from tests.growth.judge import draw_cases, judge_cases
+from tests.growth.judge import SIZE, draw_cases, judge_cases
 from tests.growth.states import Setup
 
 pytestmark = [
@@ -37,15 +37,14 @@ _FORMER_FAULTS: Final = {
     Setup(("keys",)): ["publish, every key", "direct get, every key"],
     Setup(("filters", "keys"), storage="memory"): ["publish, every key with waiting pulls", "pull, many filters"],
     Setup(("readers", "messages"), storage="memory"): ["purge, filter", "publish, burst at max_msgs"],
-    Setup(("readers", "pending"), storage="memory", retention="interest"): ["ack all, last reader"],
     Setup(("subscriptions",), storage="memory", settings="many permissions"): ["connect and leave"],
     Setup(("tail",), replicas=3): ["checkpoint"],
     Setup(("messages",), replicas=3): ["publish, rollup all"],
 }
 
 
-def _list_findings(setup: Setup, operations: list[str]) -> list[str]:
-    return [f"{case}: {finding}" for case, findings in judge_cases(setup, operations) for finding in findings]
+def _list_findings(setup: Setup, operations: list[str], size: int = SIZE) -> list[str]:
+    return [f"{case}: {finding}" for case, findings in judge_cases(setup, operations, size) for finding in findings]
 
 
 @pytest.mark.long
@@ -53,6 +52,13 @@ def _list_findings(setup: Setup, operations: list[str]) -> list[str]:
 def test_operation_that_once_stalled_the_server_does_not_grow(setup: Setup) -> None:
     """Each of these once had a turn whose work or memory was proportional to the state."""
     assert _list_findings(setup, _FORMER_FAULTS[setup]) == []
+
+
+@pytest.mark.long
+def test_large_ack_that_asks_every_reader_does_not_grow() -> None:
+    """Its total work is the product of both directions, so the states are smaller than usual."""
+    setup = Setup(("readers", "messages"), storage="memory", retention="interest")
+    assert _list_findings(setup, ["ack all, last reader"], SIZE // 3) == []
 
 
 @pytest.mark.slow
