@@ -11,6 +11,7 @@ import pytest
 from refjs.control.clock import new_clock
 from refjs.control.hub import Hub
 from refjs.control.local import LocalHub
+from refjs.server import listen
 
 
 async def start_and_stop_cluster(hub: Hub) -> None:
@@ -22,10 +23,10 @@ async def start_and_stop_cluster(hub: Hub) -> None:
 
 def test_cancellation_in_any_event_loop_iteration_closes_all_listeners(monkeypatch: pytest.MonkeyPatch) -> None:
     """A search cancels its other runs as soon as one run fails."""
-    listeners, create_server = list[socket.socket](), socket.create_server
+    listeners, bind = list[socket.socket](), listen._bind_address
 
-    def record_listener(*arguments: object, **options: object) -> socket.socket:
-        listeners.append(create_server(*arguments, **options))
+    def record_listener(family: socket.AddressFamily, address: tuple[object, ...]) -> socket.socket:
+        listeners.append(bind(family, address))
         return listeners[-1]
 
     async def cancel_at_each_iteration(hub: Hub) -> None:
@@ -44,6 +45,6 @@ def test_cancellation_in_any_event_loop_iteration_closes_all_listeners(monkeypat
 
     local = LocalHub()
     with local:
-        monkeypatch.setattr(socket, "create_server", record_listener)
+        monkeypatch.setattr(listen, "_bind_address", record_listener)
         local.submit(cancel_at_each_iteration(local.hub)).result()
     assert len(listeners) == 6
