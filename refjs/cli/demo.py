@@ -21,7 +21,7 @@ from nats.js.api import StorageType
 from refjs.cli.subcommand import run as run_subcommand
 from refjs.conform import Report, TargetError, Verdict, run_vectors
 from refjs.conform.releases import known_failure_baseline
-from refjs.core.types.profile import RELEASES
+from refjs.core.types.profile import DEFAULT, RELEASES
 from refjs.support.terminal import Progress, escape_control_chars
 from refjs.testing.peer import RealServer, RefjsServer, ServerNotReadyError, distributed_nats_server
 from sim.commands import command as sim
@@ -59,7 +59,9 @@ def run(args: argparse.Namespace) -> int:
         )
     try:
         with RefjsServer() as server:
-            passed = [_run_client_demo(server.url), _run_simulation_demo(out), _run_conformance_demo(server.url)]
+            passed = [_run_client_demo(server.url), _run_simulation_demo(out)]
+        with RefjsServer("--release", DEFAULT.release) as server:  # The vectors expect the results of nats-server.
+            passed.append(_run_conformance_demo(server.url))
     except (ServerNotReadyError, TargetError, nats.errors.Error) as error:
         return _print_error_and_return_exit_code(
             f"a server did not respond ({error}); check that local TCP ports can be opened, then try again"

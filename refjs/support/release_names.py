@@ -7,7 +7,7 @@ from collections.abc import Collection
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from refjs.core.types.profile import DEFAULT, RELEASES, Profile, Version, profile
+from refjs.core.types.profile import DEFAULT, RELEASES, UNIMITATED, Profile, Version, profile
 lazy from refjs.core.types.guarantee import Guarantee
 
 REFJS: Final = "refjs"
@@ -59,7 +59,9 @@ def find_measured_release(text: str) -> str:
 def build_api_profile(text: str) -> Profile:
     """Return the protocol and the API of a release, under its own version number. An empty text means refjs."""
     release = parse_release(text or REFJS)
-    return DEFAULT if release in (REFJS, NEWEST) else replace(profile(find_measured_release(release)), release=release)
+    if release == REFJS:
+        return UNIMITATED
+    return DEFAULT if release == NEWEST else replace(profile(find_measured_release(release)), release=release)
 
 
 def choose_tested_release(text: object, without: Collection[Guarantee] = ()) -> str:

@@ -28,6 +28,8 @@ from sim.traces.steps import describe_step
 
 _NOT_HERE: Final = frozenset({"PRO-INF-001/1", "CLU-INF-001/1"})
 """Test vectors that are skipped because they expect server names and IDs that simulated servers do not have."""
+_CORRECTED: Final = frozenset({"STR-SEQ-003/1"})
+"""Test vectors that expect a wrong result of nats-server, which refjs has only while it imitates a release."""
 _STANDALONE: Final = frozenset({"STR-CRT-007/1", "STR-CFG-016/1", "STR-API-016/1", "CON-PRI-005/1"})
 """Test vectors that need a standalone server, because a cluster has other errors or API counts."""
 
@@ -41,7 +43,7 @@ def vectors_expected_to_pass() -> list[Entry]:
         if entry.vector.required_server_control is not Need.CONFIGURATION
         and entry.vector.until is None
         and AUTH_REQUIRED not in entry.vector.features
-        and entry.vector.id not in _NOT_HERE
+        and entry.vector.id not in _NOT_HERE | _CORRECTED
     ]
 
 

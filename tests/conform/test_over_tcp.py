@@ -33,8 +33,8 @@ def test_every_vector_passes_on_nats_server(nats_server_binary: Path) -> None:
 
 
 def test_every_vector_passes_on_refjs_over_tcp() -> None:
-    """A server started with ``refjs serve`` passes every vector, as the in-process broker does."""
-    with RefjsServer() as server:
+    """``refjs serve`` passes every vector while it imitates the release, as the in-process broker does."""
+    with RefjsServer("--release", DEFAULT.release) as server:
         report = run(server.url, link_factory(server.url), corpus.load_vectors(), salt="test", jobs=8)
     assert complaints(report) == []
     assert skipped(report) <= {"not", "until"}

@@ -26,6 +26,7 @@ def _same_release() -> Iterator[None]:
     """Make ``ServedInThread`` announce the release that it is compared with."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("refjs.support.release_names.DEFAULT", followed())
+        patch.setattr("refjs.support.release_names.UNIMITATED", followed())
         yield
 
 

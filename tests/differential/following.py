@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Final, final
 
 import refjs
-from refjs.core.types.profile import DEFAULT
 from refjs.testing.peer import ServerProcess
 from tests.released_server import followed
 
@@ -27,10 +26,8 @@ class FollowingServer(ServerProcess):
     """``refjs serve`` for comparisons with the installed nats-server, whose release it announces."""
 
     def program(self) -> list[str]:
-        """Return the ordinary serve command, unless the release is an older one."""
-        release = followed().release
-        serve = ["refjs", "serve"] if release == DEFAULT.release else ["tests.differential.serve_release", release]
-        return [sys.executable, "-m", *serve]
+        """Return a serve command that has the release's profile, and so also its wrong results."""
+        return [sys.executable, "-m", "tests.differential.serve_release", followed().release]
 
     def environment(self) -> dict[str, str]:
         return environment()

@@ -7,7 +7,8 @@ import sys
 from refjs.core.types import profile
 
 if __name__ == "__main__":
-    vars(profile)["DEFAULT"] = profile.profile(sys.argv[1])  # This must precede the server's imports.
+    # This must precede the server's imports.
+    vars(profile)["DEFAULT"] = vars(profile)["UNIMITATED"] = profile.profile(sys.argv[1])
     from refjs.cli.main import main
 
     sys.exit(main(["serve", *sys.argv[2:]]))

@@ -39,7 +39,7 @@ def run(url: str, *words: str) -> tuple[int, list[str]]:
 @pytest.mark.parametrize("server", [RefjsServer, RealServer])
 def test_both_servers_pass_every_vector(server: type[ServerProcess]) -> None:
     """Both servers pass all vectors that apply to them."""
-    with server() as target:
+    with RefjsServer("--release", "2.15.4") if server is RefjsServer else server() as target:
         code, lines = run(target.url)
     assert (code, len(lines)) == (0, 1), lines
     assert lines[0].endswith("'not met': 0 }")

@@ -31,6 +31,7 @@ from refjs.conform.traces.trace import (
 )
 from refjs.core.api_json import consumer_requests
 from refjs.core.api_json.stream_config_request import STREAM_CONFIG
+from refjs.core.types.time_text import parse_time
 from refjs.core.types.units import MICROSECOND
 from refjs.core.wire.client import MsgReceived
 from refjs.reference import SECOND, ConsumerConfig, JetStream, PullRequest, Server, StreamConfig
@@ -65,6 +66,7 @@ _RETRY: Final = 75 * SECOND
 _VIOLATORS: Final = "change to limits violates consumers: "
 _COPY_CONSUMER: Final = re.compile(r"\b(JS_MIRROR|JS_SRC)_[\w-]+")
 """The name of the consumer of a mirror or source. The part after the prefix is random (CON-SRC-002)."""
+_TIME: Final = re.compile(r"20\d\d-[01]\d-[0-3]\dT[0-2]\d:[0-5]\d:[0-5]\d(?:\.\d+)?Z")
 _WITH_COUNTS: Final = ("408 Request Timeout", "409 Message Size", "409 Batch Completed", "423 Nats-Wrong")
 """The statuses that report the unused part of a pull request (CON-PUL-004)."""
 
@@ -77,6 +79,15 @@ class DifferenceError(Exception):
             f"{kind} of {subject}: the server has {server!r:.900}, and the reference has {reference!r:.900}"
         )
         self.kind = kind
+
+
+def _round_time(kind: str, value: object) -> object:
+    """Round timestamps to microseconds. The messages of one step are 1 ns apart, but not in the reference."""
+    if isinstance(value, int):
+        return round(value, -3) if kind == "timestamp" else value
+    if isinstance(value, list):
+        return [_round_time(kind, each) for each in value]
+    return _TIME.sub(lambda time: str(round(parse_time(time[0]), -3)), value) if isinstance(value, str) else value
 
 
 def _is_refusal(replies: Sequence[MsgReceived]) -> bool:
@@ -331,7 +342,7 @@ class Comparison:
             names = _COPY_CONSUMER.sub(r"\1", actual.removeprefix(_VIOLATORS)).split(", ")
             if _VIOLATORS + ", ".join(sorted(names)) != expected:
                 raise DifferenceError(kind, subject, actual, expected)
-        elif actual != expected and (actual is not None or expected):
+        elif _round_time(kind, actual) != _round_time(kind, expected) and (actual is not None or expected):
             raise DifferenceError(kind, subject, actual, expected)
 
     def _compare_messages(

@@ -260,6 +260,11 @@ class ClusterNet(VirtualCluster):
         self.start(name)
         return name
 
+    def set_clock_back(self, by: Nanos) -> None:
+        """Set the clock back while all servers are down. New messages do not queue behind those of the later time."""
+        self.now -= by
+        self._arrival.clear()
+
     def restart(self, name: str) -> Node:
         self.kill(name)
         return self.start(name)

@@ -71,7 +71,7 @@ class VirtualLink(Link):
     """A connection to the core, in virtual time."""
 
     def __init__(self) -> None:
-        self.server = VirtualServer()
+        self.server = VirtualServer(release="2.15.4")  # The reference has the results of nats-server.
         self.client = self.server.connect()
 
     def send(self, data: bytes) -> None:

@@ -20,6 +20,7 @@ from refjs.core.engine.flow_control import FlowControl
 from refjs.core.engine.fsync_gate import FsyncGate
 from refjs.core.engine.jobs import JobQueue
 from refjs.core.engine.logs import Logs
+from refjs.core.engine.message_clock import MessageClock
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.outputs import Outputs
 from refjs.core.engine.receipts import Receipts
@@ -109,6 +110,7 @@ class Engine:
         "is_jetstream_ended",
         "lines",
         "logs",
+        "message_clock",
         "now",
         "on_entry_applied",
         "options",
@@ -153,6 +155,7 @@ class Engine:
         self.rng = rng
         self.secrets = Secrets(crypto, rng)
         self.now = now
+        self.message_clock = MessageClock()
         self.timers = Timers()
         self.consumer_stops = JobQueue(self.timers, self.turn)
         """Stops the consumers of the streams that this server no longer leads."""

@@ -37,6 +37,7 @@ from refjs.core.types.rule_set import (
     RULES_9,
     RULES_10,
     RULES_11,
+    RULES_12,
     RuleSet,
     kind_for_rules,
 )
@@ -92,10 +93,10 @@ class RestorePart:
     stored unchanged, and the stream's sequence continues after ``last_seq``. ``consumers`` holds the encoded state of
     each consumer in the backup (``consumer.snapshot``). The ``num_pending`` of each restored consumer is recomputed.
     ``more`` is true if another part of the backup follows. If the server stops before the last part of the backup is
-    applied, the stream is created empty.
+    applied, the stream is created empty. From ``RULES_12``, the stream notes when it made its last copies.
     """
 
-    __slots__ = ("consumers", "last_seq", "messages", "more", "timestamp")
+    __slots__ = ("consumers", "last_seq", "messages", "more", "rules", "timestamp")
 
     def __init__(
         self, messages: list[StoredMessage], last_seq: Seq, consumers: list[bytes], timestamp: Nanos, *, more: bool
@@ -105,6 +106,7 @@ class RestorePart:
         self.consumers = consumers
         self.timestamp = timestamp
         self.more = more
+        self.rules: RuleSet = ORIGINAL_RULES
 
 
 @final
@@ -137,7 +139,7 @@ class DeleteConsumer:
 class ReleaseForConsumer:
     """A step with which 0.6.0 deleted a consumer: remove the messages in ``[start, end)`` that no other consumer needs.
 
-    The consumer itself is deleted by a separate ``DeleteConsumer`` entry after its messages have been removed.
+    A ``DeleteConsumer`` entry follows. With an empty ``name``, the entry removes what no consumer at all needs.
     """
 
     __slots__ = ("end", "name", "start")
@@ -210,7 +212,6 @@ _CREATE_CONSUMER: Final = 2
 _DELETE_CONSUMER: Final = 3
 _FOR_CONSUMER: Final = 4
 _ADOPT: Final = 5
-_RESTORE_PART: Final = 7
 _COPIED: Final = 8
 _PUBLISHES: Final = 10
 _RELEASE_FOR_CONSUMER: Final = 11
@@ -220,7 +221,8 @@ _MIRRORED_WITH_ID: Final = 15
 _COPIED_ENDING: Final = 17
 _MIRRORED_ENDING_WITH_ID: Final = 18
 _BEGIN_REMOVAL: Final = 20
-_ADOPT_KINDS: Final = {_ADOPT: ORIGINAL_RULES, 16: RULES_9, 19: RULES_10}
+_ADOPT_KINDS: Final = {_ADOPT: ORIGINAL_RULES, 16: RULES_9, 19: RULES_10, 22: RULES_12}
+_RESTORE_KINDS: Final = {7: ORIGINAL_RULES, 23: RULES_12}
 _PASS_OVER_KINDS: Final = {9: ORIGINAL_RULES, 21: RULES_11}
 _BATCH_KINDS: Final = {6: ORIGINAL_RULES, 14: RULES_7}
 
@@ -336,7 +338,7 @@ def _write_removal(writer: Writer, entry: DeleteConsumer | ReleaseForConsumer | 
 
 
 def _write_restore_part(writer: Writer, entry: RestorePart) -> None:
-    writer.u64(_RESTORE_PART)
+    writer.u64(kind_for_rules(_RESTORE_KINDS, entry.rules))
     writer.u64(len(entry.messages))
     for message in entry.messages:
         write_message(writer, message)
@@ -363,9 +365,11 @@ def _read_entry(reader: Reader) -> GroupEntry:
         return PublishBatch(batch, rules=_BATCH_KINDS[kind])
     if kind == _PUBLISHES:
         return Publishes([_read_publish(reader) for _ in range(reader.count())])
-    if kind == _RESTORE_PART:
+    if kind in _RESTORE_KINDS:
         messages = [read_message(reader) for _ in range(reader.count())]
-        return RestorePart(messages, reader.u64(), reader.read_blob_list(), reader.i64(), more=reader.read_bool())
+        part = RestorePart(messages, reader.u64(), reader.read_blob_list(), reader.i64(), more=reader.read_bool())
+        part.rules = _RESTORE_KINDS[kind]
+        return part
     if kind in {_COPIED, _MIRRORED_WITH_ID, _COPIED_ENDING, _MIRRORED_ENDING_WITH_ID}:
         copied = read_copied_entry(reader)
         copied.rules = RULES_8 if kind in (_MIRRORED_WITH_ID, _MIRRORED_ENDING_WITH_ID) else ORIGINAL_RULES

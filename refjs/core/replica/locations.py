@@ -76,7 +76,7 @@ def set_message_locations(entry: GroupEntry, location: int, at: int, *, shares: 
 
 def _set_publish_locations(messages: list[Publish], location: int, at: int) -> None:
     """Set the locations of publishes that are encoded one after another, starting at position ``at``."""
-    timestamp, timestamp_size = 0, 1
+    high, timestamp_size = 0, 1
     for message in messages:
         at += _TAG + _encoded_blob_size(message.subject) + len(encode_varint(message.header_size))
         if at >= ENTRY_MAX or not location & IN_ENTRY:
@@ -84,8 +84,8 @@ def _set_publish_locations(messages: list[Publish], location: int, at: int) -> N
                 each.location = -location
             return
         message.location = location + at
-        if message.timestamp != timestamp:
-            timestamp, timestamp_size = message.timestamp, len(encode_varint(zigzag_encode(message.timestamp)))
+        if message.timestamp >> 6 != high:  # The lowest six bits do not change the size.
+            high, timestamp_size = message.timestamp >> 6, len(encode_varint(zigzag_encode(message.timestamp)))
         at += _encoded_blob_size(message.body) + timestamp_size
 
 

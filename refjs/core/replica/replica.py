@@ -65,7 +65,7 @@ from refjs.core.stream.entries import (
     TrimPerSubject,
     TrimRange,
 )
-from refjs.core.stream.expected_subjects import find_expected_wildcard
+from refjs.core.stream.expected_subjects import find_expected_wildcard, has_long_publish
 from refjs.core.stream.incremental import walk_messages
 from refjs.core.stream.message_index import VERSION as _INDEX_VERSION
 from refjs.core.stream.schedules import target_subject
@@ -88,7 +88,7 @@ from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.plain import decode_stream_config
 from refjs.core.types.profile import Profile
-from refjs.core.types.rule_set import RULES_7, RULES_8, RULES_11
+from refjs.core.types.rule_set import RULES_7, RULES_8, RULES_11, RULES_12
 from refjs.core.types.steps import Steps, call_between_steps, finish, sort_in_steps, split_into_chunks
 from refjs.core.types.units import Nanos, Seq, Subject
 
@@ -173,7 +173,7 @@ class Replica:
         if isinstance(entry, Publishes):
             if entry.messages and self.stream.window.has_many_expired(entry.messages[0].timestamp):
                 return Unfinished(self._forget_ids_and_apply(entry, entry.messages[0].timestamp))
-            if self._has_long_publish(entry) or len(self.consumers) > self._chunk:
+            if has_long_publish(entry.messages) or len(self.consumers) > self._chunk:
                 return Unfinished(self._search_and_publish_each(entry))
             return PublishOutcomes([self._publish(message) for message in entry.messages])
         if isinstance(entry, ForConsumer):
@@ -198,14 +198,6 @@ class Replica:
             [entry], lambda: self._publish(entry, rolls_up=False)
         )
         return (yield from self._roll_up(outcome))
-
-    def _has_long_publish(self, entry: Publishes) -> bool:
-        """Return whether one of the messages may be a rollup, or expects the last sequence of a wildcard."""
-        for each in entry.messages:
-            size = each.header_size
-            if size and (each.body.find(b"Nats-Rollup", 0, size) >= 0 or find_expected_wildcard(each)):
-                return True
-        return False
 
     def _search_and_publish_each(self, entry: Publishes) -> Steps[GroupOutcome]:
         outcomes: list[Outcome] = []
@@ -504,7 +496,7 @@ class Replica:
         if self.stream.config.mirror is not None:
             self.positions.set_mirror_position(self.stream.store.last_seq)
         elif self.stream.config.sources:
-            self.positions.rebuild_from_headers(entry.messages)
+            self.positions.rebuild_from_headers(entry.messages, notes_times=entry.rules >= RULES_12)
         for encoded in entry.consumers:
             consumer = read_consumer(Reader(encoded))
             consumer.num_pending = yield from count_matching(self.stream.store, consumer.filters, consumer.next_seq)

@@ -91,10 +91,10 @@ def fast_batch_rejection(stream: Stream, message: Publish, outcome: Refused | Du
 def check_headers_against_config(stream: Stream, message: Publish) -> ApiError | None:
     """Return an error if a batch message's headers contradict the stream's configuration, whatever the stream holds."""
     conditions = parse_publish_conditions(message.body[: message.header_size])
-    return None if conditions is None else _check_expected_stream_and_ttl(stream, conditions)
+    return None if conditions is None else _check_expected_stream_and_ttl(stream, message, conditions)
 
 
-def _check_expected_stream_and_ttl(stream: Stream, conditions: Conditions) -> ApiError | None:
+def _check_expected_stream_and_ttl(stream: Stream, message: Publish, conditions: Conditions) -> ApiError | None:
     """Check the expected stream name and the TTL of a batch message against the stream's configuration.
 
     If the stream does not allow per-message TTLs, a message with any TTL gets the "TTL disabled" error, even if the
@@ -102,7 +102,7 @@ def _check_expected_stream_and_ttl(stream: Stream, conditions: Conditions) -> Ap
     """
     if conditions.expected_stream and conditions.expected_stream != stream.config.name.encode():
         return table.STREAM_NOT_MATCH
-    if conditions.ttl != NO_TTL and stream.profile.per_message_ttl:
+    if conditions.ttl != NO_TTL and stream.profile_for(message).per_message_ttl:
         if not stream.config.allow_msg_ttl:
             return table.MESSAGE_TTL_DISABLED
         if conditions.ttl == INVALID:
@@ -156,16 +156,16 @@ class _BatchChecker:
         )
         if error is None and conditions is not None:
             error = (
-                _check_expected_stream_and_ttl(stream, conditions)
+                _check_expected_stream_and_ttl(stream, message, conditions)
                 or self._check_id(message, conditions)
-                or self._check_source_header(conditions)
+                or self._check_source_header(message, conditions)
                 or _error_of_refusal(stream.check_missing_increment(conditions))
                 or (_check_counter_has_valid_total(stream, message) if self._checks_totals else None)
                 or self._check_expected_last_seqs(message, conditions)
                 or self._check_schedule(message, conditions)
                 or self._check_rollup(message, conditions)
             )
-        rolls_up = stream.can_bypass_subject_limit(conditions)
+        rolls_up = stream.can_bypass_subject_limit(message, conditions)
         # The totals of the batch decide which limit is reported, so they are checked first (STR-BAT-014).
         error = error or self._check_room(message, is_exempt=rolls_up and self._admits_rollups)
         return error or _error_of_refusal(stream.check_room(message, rolls_up=rolls_up, in_batch=True))
@@ -187,8 +187,8 @@ class _BatchChecker:
             self._ids.add(conditions.msg_id)
         return None
 
-    def _check_source_header(self, conditions: Conditions) -> ApiError | None:
-        refused = conditions.source and self._stream.profile.refuses_stream_source
+    def _check_source_header(self, message: Publish, conditions: Conditions) -> ApiError | None:
+        refused = conditions.source and self._stream.profile_for(message).refuses_stream_source
         return table.MESSAGE_SOURCE_HDR_NOT_ALLOWED if refused else None
 
     def _check_expected_last_seqs(self, message: Publish, conditions: Conditions) -> ApiError | None:
@@ -208,7 +208,7 @@ class _BatchChecker:
         return _error_of_refusal(self._stream.check_sequences(message, conditions))
 
     def _check_schedule(self, message: Publish, conditions: Conditions) -> ApiError | None:
-        if not conditions.scheduled or not self._stream.profile.schedules:
+        if not conditions.scheduled or not self._stream.profile_for(message).schedules:
             return None
         return schedules.check(self._stream.config, self._stream.store, message)
 

@@ -24,6 +24,8 @@ A stream with sources uses one key per source, built by ``origins.source_key``.
 """
 _PASSED: Final = "."
 """The key under which a mirror records the last sequence that it has passed over. No stream name contains a dot."""
+_RESTORED: Final = "*"
+"""The prefix of the key with the time of a source's last copy in a backup. No stream name contains a wildcard."""
 _TIMED: Final = " "
 """The prefix of an encoded key whose position has the fields of format 11. No stream name contains a space."""
 
@@ -132,16 +134,26 @@ class Positions:
         passed = self._known.get(_PASSED)
         return passed is not None and seq <= passed.seq
 
-    def rebuild_from_headers(self, messages: list[StoredMessage]) -> None:
+    def rebuild_from_headers(self, messages: list[StoredMessage], *, notes_times: bool = False) -> None:
         """Rebuild the last copied sequence of each source from ``Nats-Stream-Source`` headers (STR-SRC-007).
 
-        ``messages`` must be sorted by sequence.
+        ``messages`` must be sorted by sequence. ``notes_times`` keeps what ``find_latest_origin_time`` needs.
         """
         for message in messages:
             origin = parse_source_header(message.headers()) if message.header_size else None
             if origin is not None:
                 key, seq, identity = origin
                 self._known[key] = Position(seq, identity)
+                if notes_times:
+                    self._known[_RESTORED + key] = Position(seq, identity, message.ts)
+
+    def find_latest_origin_time(self, key: str) -> Nanos:
+        """Return a time by which the origin had stored the last copied message, or 0. A backup has the copy's time."""
+        position, restored = self._known.get(key), self._known.get(_RESTORED + key)
+        if position is None:
+            return 0
+        is_restored = restored is not None and (restored.seq, restored.identity) == (position.seq, position.identity)
+        return position.origin_time or (restored.origin_time if restored is not None and is_restored else 0)
 
     def set_mirror_position(self, last_seq: Seq) -> None:
         """Record that a mirror has copied its origin up to ``last_seq``."""

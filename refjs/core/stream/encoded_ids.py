@@ -11,7 +11,8 @@ from collections import deque
 from itertools import islice
 from typing import final
 
-from refjs.core.storage.codec import Writer, encode_varint, zigzag_encode
+from refjs.core.storage.codec import Writer
+from refjs.core.storage.timestamp_encoder import TimestampEncoder
 from refjs.core.types.steps import Steps
 from refjs.core.types.units import Nanos, Seq
 
@@ -29,12 +30,10 @@ class _Block:
     __slots__ = ("count", "data", "last_id", "last_seq")
 
     def __init__(self, msg_ids: list[bytes], known: KnownIds) -> None:
-        writer, previous, encoded = Writer(), 0, encode_varint(0)
+        writer, timestamps = Writer(), TimestampEncoder()
         for msg_id in msg_ids:
             timestamp, seq = known[msg_id]
-            if timestamp != previous:  # The messages of one turn share their timestamp, which is slow to encode.
-                previous, encoded = timestamp, encode_varint(zigzag_encode(timestamp))
-            writer.write_raw_bytes(encoded)
+            writer.write_raw_bytes(timestamps.encode(timestamp))
             writer.blob(msg_id)
             writer.u64(seq)
         self.data = writer.to_bytes()

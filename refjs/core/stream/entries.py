@@ -10,7 +10,9 @@ from __future__ import annotations
 from typing import Final, assert_never, final
 
 from refjs.core.errors.table import ApiError
-from refjs.core.storage.codec import CorruptData, Reader, Writer, encode_varint, read_blob_at, zigzag_encode
+from refjs.core.storage.codec import CorruptData, Reader, Writer, encode_varint, read_blob_at
+from refjs.core.storage.timestamp_encoder import TimestampEncoder
+from refjs.core.stream.dialects import DIALECTS, UNNAMED
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.rule_set import (
     ORIGINAL_RULES,
@@ -18,6 +20,7 @@ from refjs.core.types.rule_set import (
     RULES_9,
     RULES_10,
     RULES_11,
+    RULES_12,
     RuleSet,
     kind_for_rules,
 )
@@ -32,9 +35,10 @@ class Publish:
     ``location`` attribute is not serialized with the log entry.
 
     From ``RULES_10``, the message removes the schedule that its headers name even if it is a copy or has no interest.
+    From ``RULES_12``, it has a ``dialect`` (``stream.dialects``).
     """
 
-    __slots__ = ("body", "header_size", "location", "rules", "subject", "timestamp")
+    __slots__ = ("body", "dialect", "header_size", "location", "rules", "subject", "timestamp")
 
     def __init__(self, subject: Subject, header_size: int, body: bytes, timestamp: Nanos) -> None:
         self.subject = subject
@@ -43,13 +47,14 @@ class Publish:
         self.timestamp = timestamp
         self.location = 0
         self.rules: RuleSet = ORIGINAL_RULES
+        self.dialect = UNNAMED
 
 
 def with_body(entry: Publish, header_size: int, body: bytes) -> Publish:
     """Return a copy of ``entry`` with a different body."""
     made = Publish(entry.subject, header_size, body, entry.timestamp)
     made.location = -abs(entry.location)
-    made.rules = entry.rules
+    made.rules, made.dialect = entry.rules, entry.dialect
     return made
 
 
@@ -62,12 +67,16 @@ def with_timestamp(entry: Publish, timestamp: Nanos) -> Publish:
 
 @final
 class Expire:
-    """Advance the stream's time to ``timestamp``, and remove the messages that have expired (STR-LIM-010)."""
+    """Advance the stream's time to ``timestamp``, and remove the messages that have expired (STR-LIM-010).
 
-    __slots__ = ("rules", "timestamp")
+    From ``RULES_12``, the delete markers begin ``lead`` before ``timestamp`` (``engine.message_clock``).
+    """
 
-    def __init__(self, timestamp: Nanos, *, rules: RuleSet = ORIGINAL_RULES) -> None:
+    __slots__ = ("lead", "rules", "timestamp")
+
+    def __init__(self, timestamp: Nanos, *, rules: RuleSet = ORIGINAL_RULES, lead: Nanos = 0) -> None:
         self.timestamp = timestamp
+        self.lead = lead
         self.rules = rules
 
 
@@ -221,10 +230,12 @@ _TRIM_RANGE: Final = 11
 _TRIM_PER_SUBJECT: Final = 12
 _PUBLISH_ENDING: Final = 16
 _FIRE_ENDING: Final = 17
-_EXPIRE_KINDS: Final = {_EXPIRE: ORIGINAL_RULES, 14: RULES_9, 18: RULES_10}
-_CONFIGURE_KINDS: Final = {_CONFIGURE: ORIGINAL_RULES, 15: RULES_9, 19: RULES_10}
+_EXPIRE_KINDS: Final = {_EXPIRE: ORIGINAL_RULES, 14: RULES_9, 18: RULES_10, 21: RULES_12}
+_CONFIGURE_KINDS: Final = {_CONFIGURE: ORIGINAL_RULES, 15: RULES_9, 19: RULES_10, 22: RULES_12}
 _LOST_KINDS: Final = {7: ORIGINAL_RULES, 20: RULES_11}
 _ERASE_KINDS: Final = {9: ORIGINAL_RULES, 13: RULES_6}
+_FIRST_DIALECT: Final = 32
+_PUBLISH_KINDS: Final = frozenset({_PUBLISH, _PUBLISH_ENDING, *range(_FIRST_DIALECT, _FIRST_DIALECT + len(DIALECTS))})
 _ONE_BYTE: Final = 0x80
 """A number below this limit is encoded as one byte."""
 
@@ -233,7 +244,7 @@ def write_stream_entry(writer: Writer, entry: StreamEntry) -> None:
     """Append the canonical encoding of ``entry``."""
     match entry:
         case Publish():
-            writer.u64(_PUBLISH_ENDING if entry.rules >= RULES_10 else _PUBLISH)
+            writer.u64(_choose_publish_kind(entry))
             writer.blob(entry.subject)
             writer.u64(entry.header_size)
             writer.blob(entry.body)
@@ -241,6 +252,8 @@ def write_stream_entry(writer: Writer, entry: StreamEntry) -> None:
         case Expire():
             writer.u64(kind_for_rules(_EXPIRE_KINDS, entry.rules))
             writer.i64(entry.timestamp)
+            if entry.rules >= RULES_12:
+                writer.u64(entry.lead)
         case Purge() | PurgeRange() | DeleteMessage() | MessageLost() | TrimRange() | TrimPerSubject():
             _write_removal(writer, entry)
         case Configure():
@@ -256,6 +269,12 @@ def write_stream_entry(writer: Writer, entry: StreamEntry) -> None:
                 writer.blob(entry.target)
         case _:
             assert_never(entry)
+
+
+def _choose_publish_kind(entry: Publish) -> int:
+    if entry.rules >= RULES_12:
+        return _FIRST_DIALECT + entry.dialect
+    return _PUBLISH_ENDING if entry.rules >= RULES_10 else _PUBLISH
 
 
 def _write_removal(writer: Writer, entry: Removal) -> None:
@@ -301,49 +320,47 @@ def _write_removal(writer: Writer, entry: Removal) -> None:
 class PublishEncoder:
     """A fast encoder for publishes, which produces ``prefix`` followed by the same bytes as ``write_stream_entry``.
 
-    A subject or timestamp that consecutive publishes share is encoded only once.
+    The subject and the part of the timestamp that consecutive publishes share are encoded only once.
     """
 
-    __slots__ = ("_begin", "_end", "_prefix", "_subject", "_timestamp")
+    __slots__ = ("_begin", "_kind", "_prefix", "_subject", "_timestamps")
 
     def __init__(self, prefix: bytes) -> None:
         self._prefix = prefix
         self._subject: Subject | None = None
         self._begin = b""
-        self._timestamp: Nanos = 0
-        self._end = encode_varint(0)
+        self._kind = _PUBLISH
+        self._timestamps = TimestampEncoder()
 
     def encode(self, entry: Publish) -> bytes:
         """Return the canonical encoding of ``entry``."""
-        if entry.rules >= RULES_10:
-            writer = Writer()
-            write_stream_entry(writer, entry)
-            return self._prefix + writer.to_bytes()
-        if entry.subject is not self._subject:
-            self._subject = subject = entry.subject
-            self._begin = b"%b%b%b%b" % (self._prefix, encode_varint(_PUBLISH), encode_varint(len(subject)), subject)
-        if entry.timestamp != self._timestamp:
-            self._timestamp, self._end = entry.timestamp, encode_varint(zigzag_encode(entry.timestamp))
+        kind = _choose_publish_kind(entry) if entry.rules >= RULES_10 else _PUBLISH
+        if entry.subject is not self._subject or kind != self._kind:
+            self._subject, self._kind, subject = entry.subject, kind, entry.subject
+            self._begin = b"%b%b%b%b" % (self._prefix, encode_varint(kind), encode_varint(len(subject)), subject)
         body = entry.body
         return b"%b%b%b%b%b" % (
             self._begin,
             encode_varint(entry.header_size),
             encode_varint(len(body)),
             body,
-            self._end,
+            self._timestamps.encode(entry.timestamp),
         )
 
 
 def read_stream_entry(reader: Reader) -> StreamEntry:
     """Decode the next stream entry from ``reader``. Raise ``CorruptData`` if the bytes are not a valid entry."""
     kind = reader.u64()
-    if kind in (_PUBLISH, _PUBLISH_ENDING):
+    if kind in _PUBLISH_KINDS:
         publish = Publish(reader.blob(), reader.u64(), reader.blob(), reader.i64())
         if kind == _PUBLISH_ENDING:
             publish.rules = RULES_10
+        elif kind != _PUBLISH:
+            publish.rules, publish.dialect = RULES_12, kind - _FIRST_DIALECT
         return publish
     if kind in _EXPIRE_KINDS:
-        return Expire(reader.i64(), rules=_EXPIRE_KINDS[kind])
+        rules = _EXPIRE_KINDS[kind]
+        return Expire(reader.i64(), rules=rules, lead=reader.u64() if rules >= RULES_12 else 0)
     if kind in _CONFIGURE_KINDS:
         return Configure(reader.blob(), reader.i64(), rules=_CONFIGURE_KINDS[kind])
     if kind == _FIRE:
@@ -361,7 +378,7 @@ def read_published_body(data: bytes, at: int) -> bytes | None:
         if header_size_at < len(data) and data[header_size_at] < _ONE_BYTE:
             return read_blob_at(data, header_size_at + 1)
     reader = Reader(data, at)
-    if reader.u64() not in (_PUBLISH, _PUBLISH_ENDING):
+    if reader.u64() not in _PUBLISH_KINDS:
         return None
     reader.blob()
     reader.u64()

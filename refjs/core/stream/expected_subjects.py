@@ -55,3 +55,12 @@ class ExpectedSubjects:
             return check()
         finally:
             self._searched = {}
+
+
+def has_long_publish(messages: list[Publish]) -> bool:
+    """Return whether one of the messages may be a rollup, or expects the last sequence of a wildcard."""
+    for each in messages:
+        size = each.header_size
+        if size and (each.body.find(b"Nats-Rollup", 0, size) >= 0 or find_expected_wildcard(each)):
+            return True
+    return False

@@ -17,6 +17,7 @@ from refjs.core.errors.table import ApiError
 from refjs.core.storage.body_store import BodyStore
 from refjs.core.stream import counter, schedules
 from refjs.core.stream.counter_sources import build_increment, build_sourced_increment
+from refjs.core.stream.dialects import choose_entry_profile
 from refjs.core.stream.duplicate_window import DuplicateWindow, hash_msg_id, is_hashed_msg_id
 from refjs.core.stream.entries import (
     Configure,
@@ -44,6 +45,7 @@ from refjs.core.stream.expiry import INVALID, NO_TTL, Expiry
 from refjs.core.stream.incremental import walk_messages
 from refjs.core.stream.limits import ENFORCEMENT_ORDER, Limit, find_limit_error, is_enforced
 from refjs.core.stream.lost_totals import UNKNOWN_SUBJECT, LostTotals
+from refjs.core.stream.markers import build_marker_headers, choose_marker_timestamp, is_delete_marker
 from refjs.core.stream.publish_headers import ABSENT, Conditions, parse_publish_conditions
 from refjs.core.stream.schedules import Schedules
 from refjs.core.stream.search import list_matching_seqs, literal_prefix
@@ -56,17 +58,15 @@ from refjs.core.types.message import StoredMessage
 from refjs.core.types.plain import decode_stream_config
 from refjs.core.types.profile import Profile
 from refjs.core.types.records import NEVER, StreamState
-from refjs.core.types.rule_set import RULES_6, RULES_9, RULES_10, RULES_11, RuleSet
+from refjs.core.types.rule_set import RULES_6, RULES_9, RULES_10, RULES_11, RULES_12
 from refjs.core.types.steps import Steps, finish, split_into_chunks
-from refjs.core.types.time_text import format_duration
 from refjs.core.types.units import SECOND, Nanos, Seq, Subject
-from refjs.core.wire.headers import build, get, has_header, with_headers, without_headers
+from refjs.core.wire.headers import with_headers, without_headers
 
 HEADERS_MAX: Final = 65_535
 LOST_MAX: Final = 10_000
 """The maximum number of lost sequences that a stream remembers, which keeps its info response small."""
 _EVERY_SUBJECT: Final = (b"", b">")
-_REASON: Final = b"Nats-Marker-Reason"
 _ROLLUPS: Final = (b"", b"sub", b"all")
 
 
@@ -109,6 +109,10 @@ class Stream:
         """The removals of the latest message's rollup, which the caller must run before it applies another entry."""
 
     # -- publishing ---------------------------------------------------------------------------------------------
+
+    def profile_for(self, entry: Publish) -> Profile:
+        """Return the release by whose rules ``entry`` was written. Nothing else may read ``profile`` for an entry."""
+        return choose_entry_profile(entry.dialect, self.profile, self.config)
 
     def check(self, entry: Publish) -> PublishOutcome | None:
         """Return why a published message would be rejected or treated as a duplicate now, or None.
@@ -154,7 +158,7 @@ class Stream:
 
         A counter stream rejects a message without ``Nats-*`` headers.
         """
-        if conditions is not None and conditions.increment and self.profile.counters:
+        if conditions is not None and conditions.increment and self.profile_for(entry).counters:
             has_payload = entry.header_size < len(entry.body)
             error = counter.check_increment_header(
                 conditions, is_counter=self.config.allow_msg_counter, has_payload=has_payload
@@ -176,26 +180,30 @@ class Stream:
         """
         if conditions is not None and 0 <= self.config.max_msg_size < len(entry.body):
             return Refused(table.STREAM_MESSAGE_EXCEEDS_MAXIMUM)
-        if conditions is not None and conditions.ttl == INVALID and self.profile.per_message_ttl:
+        if conditions is not None and conditions.ttl == INVALID and self.profile_for(entry).per_message_ttl:
             return Refused(table.MESSAGE_TTL_INVALID)
-        return self.check_room(entry, rolls_up=self.can_bypass_subject_limit(conditions))
+        return self.check_room(entry, rolls_up=self.can_bypass_subject_limit(entry, conditions))
 
     def _check_header_conditions(self, entry: Publish, wanted: Conditions) -> PublishOutcome | None:
         if wanted.expected_stream and wanted.expected_stream != self.config.name.encode():
             return Refused(table.STREAM_NOT_MATCH)
-        if wanted.ttl not in (NO_TTL, INVALID) and self.profile.per_message_ttl and not self.config.allow_msg_ttl:
+        if (
+            wanted.ttl not in (NO_TTL, INVALID)
+            and not self.config.allow_msg_ttl
+            and self.profile_for(entry).per_message_ttl
+        ):
             return Refused(table.MESSAGE_TTL_DISABLED)
         known = self.window.find(wanted.msg_id, entry.timestamp) if wanted.msg_id else 0
-        if known and self.profile.dup_before_expected:
+        if known and self.profile_for(entry).dup_before_expected:
             return Duplicate(known)
         refusal = self.check_sequences(entry, wanted)
         if refusal is not None:
             return refusal
-        if wanted.scheduled and self.profile.schedules:
+        if wanted.scheduled and self.profile_for(entry).schedules:
             error = schedules.check(self.config, self.store, entry)
             if error is not None:
                 return Refused(error)
-        if wanted.source and self.profile.refuses_stream_source:
+        if wanted.source and self.profile_for(entry).refuses_stream_source:
             return Refused(table.MESSAGE_SOURCE_HDR_NOT_ALLOWED)
         if known:
             return Duplicate(known)
@@ -216,7 +224,7 @@ class Stream:
             last = self.expected_subjects.find_last_seq(wanted.expected_subject or entry.subject)
             if last != wanted.expected_last_subject_seq:
                 return Refused(table.STREAM_WRONG_LAST_SEQUENCE.filled(last))
-        elif wanted.expected_subject and self.profile.expected_subject_needs_sequence:
+        elif wanted.expected_subject and self.profile_for(entry).expected_subject_needs_sequence:
             return Refused(table.STREAM_EXPECTED_LAST_SEQ_PER_SUBJECT_INVALID)
         if wanted.expected_last_seq not in (ABSENT, self.store.last_seq):
             return Refused(table.STREAM_WRONG_LAST_SEQUENCE.filled(self.store.last_seq))
@@ -233,9 +241,9 @@ class Stream:
             return Refused(table.STREAM_ROLLUP_FAILED.filled(f'rollup value invalid: "{text}"'))
         return None
 
-    def can_bypass_subject_limit(self, conditions: Conditions | None) -> bool:
+    def can_bypass_subject_limit(self, entry: Publish, conditions: Conditions | None) -> bool:
         """Return whether the message is a rollup that is accepted even if its subject is at the limit (STR-LIM-007)."""
-        return self.profile.rollup_passes_discard_new and conditions is not None and conditions.rollup != b""
+        return conditions is not None and conditions.rollup != b"" and self.profile_for(entry).rollup_passes_discard_new
 
     def check_room(self, entry: Publish, *, rolls_up: bool, in_batch: bool = False) -> Refused | None:
         """Return an error if ``entry`` would exceed a limit, or None. A ``discard: old`` stream always has room."""
@@ -356,7 +364,8 @@ class Stream:
 
     def remove_ended_schedule(self, entry: Publish) -> None:
         """Remove the schedule that a copied or skipped message ends, if the stream allows rollups (STR-SCH-010)."""
-        if entry.rules >= RULES_10 and self.config.allow_rollup_hdrs and not self.config.deny_purge:
+        ends = entry.rules == RULES_10 or (entry.rules >= RULES_12 and self.config.allow_msg_schedules)
+        if ends and self.config.allow_rollup_hdrs and not self.config.deny_purge:
             self._remove_schedule(schedules.cancelled_schedule_subject(entry.body[: entry.header_size]))
 
     def _remove_schedule(self, subject: Subject) -> None:
@@ -398,7 +407,7 @@ class Stream:
         rollup header. A message TTL that is shorter than the stream's delete marker TTL is raised to the delete marker
         TTL.
         """
-        if conditions.increment and self.profile.counters:
+        if conditions.increment and self.profile_for(entry).counters:
             return self._build_counter_total_message(entry, conditions.increment)
         if conditions.scheduled and self.config.allow_msg_schedules and not conditions.rollup:
             entry = schedules.with_rollup_header(entry, conditions)
@@ -414,7 +423,7 @@ class Stream:
     def with_counter_total(self, entry: Publish) -> Publish:
         """Return the message that a counter increment would store. Return an invalid increment unchanged."""
         conditions = _parse_publish_headers(entry)
-        if conditions is None or not conditions.increment or not self.profile.counters:
+        if conditions is None or not conditions.increment or not self.profile_for(entry).counters:
             return entry
         if conditions.source:
             sourced = build_sourced_increment(self.last_message_on_subject(entry.subject), entry, self.lost_totals)
@@ -506,13 +515,11 @@ class Stream:
 
     def _mark(self, gone: StoredMessage, entry: Expire | Configure, markers: list[Stored]) -> None:
         """Store a delete marker if the expired message was the last message on its subject (STR-SDM-001)."""
-        if gone.subject in self.store.subjects or gone.find_loss() is not None:
+        is_last = gone.subject not in self.store.subjects and gone.find_loss() is None
+        if not is_last or is_delete_marker(gone.headers(), entry.rules):
             return
-        if _is_delete_marker(gone.headers(), entry.rules):
-            return
-        ttl = format_duration(self.config.subject_delete_marker_ttl).encode()
-        block = build(b"", [(_REASON, b"MaxAge"), (b"Nats-TTL", ttl), (b"Nats-Rollup", b"sub")])
-        marker = self.store.append(gone.subject, len(block), block, entry.timestamp)
+        block = build_marker_headers(self.config.subject_delete_marker_ttl)
+        marker = self.store.append(gone.subject, len(block), block, choose_marker_timestamp(entry, self.store.last_ts))
         if entry.rules >= RULES_10:
             self.last_msg_id = b""
         self.expiry.add(marker)
@@ -779,12 +786,6 @@ def _has_per_message_checks(config: StreamConfig) -> bool:
 
 def _parse_publish_headers(entry: Publish) -> Conditions | None:
     return parse_publish_conditions(entry.body[: entry.header_size]) if entry.header_size else None
-
-
-def _is_delete_marker(block: bytes, rules: RuleSet) -> bool:
-    """Return whether the headers belong to a delete marker or a key-value purge marker (STR-SDM-003)."""
-    has_reason = bool(get(block, _REASON)) if rules >= RULES_9 else has_header(block, _REASON)
-    return has_reason or get(block, b"KV-Operation") == b"PURGE"
 
 
 def _run_in_order(first: Steps[Removed], second: Steps[Removed]) -> Steps[Removed]:

@@ -7,6 +7,7 @@ compare version numbers.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Final, final
 
 from refjs.core.lazy_dataclass import dataclass
@@ -101,6 +102,8 @@ class Profile:
     """The server rejects an invalid ``filter_subject`` of a source with 10145, also in an update (STR-SRC-002)."""
     strict_jwts: bool
     """The server refuses outdated, deleted and untrusted account JWTs, and an expired operator (PRO-AUT-019, -020)."""
+    corrects_faults: bool = False
+    """The server avoids the wrong results that every release has. Only refjs itself does (``UNIMITATED``)."""
 
     def refuses_api_level(self, demanded: bytes) -> bool:
         """Return whether this release rejects a request that requires the API level ``demanded`` (STR-API-011)."""
@@ -213,3 +216,5 @@ def _api_level(version: Version) -> int:
 
 DEFAULT: Final = profile("2.15.4")
 """The nats-server release that refjs advertises and emulates by default."""
+UNIMITATED: Final = replace(DEFAULT, corrects_faults=True)
+"""The profile of a server that imitates no release. Conformance expects ``DEFAULT``."""

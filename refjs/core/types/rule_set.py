@@ -40,7 +40,12 @@ reused sequence (STR-SRC-015).
 A counter remembers the loss of its latest total (STR-CTR-006).
 """
 RULES_12: Final = 12
-"""The log entries and route frames of 0.7.0."""
+"""A publish names the release by whose rules it applies (``stream.dialects``).
+
+Each delete marker is later than the message before it (STR-SEQ-005).
+A restored stream remembers when it copied the last message of each source (STR-SRC-008).
+This rule set also permits the route frames of 0.7.0.
+"""
 
 REQUIRED_RULES: Final = RULES_10
 """The rule set that every server of a cluster can follow. An entry above it needs ``ClusterView.rules``."""

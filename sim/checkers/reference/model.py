@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left
+from dataclasses import replace
 from typing import Final, final
 
 from refjs.reference.config import ConsumerConfig, StreamConfig
@@ -35,6 +36,8 @@ class ModelStream(Stream):
         self.removed: list[int] = []
         """The sequences that were removed since the replay last emptied this list."""
         self.used_ids: set[str] = set()
+        self.marker_time: int | None = None
+        """The time of the current entry's next delete marker, or None if the entry gives all markers one time."""
 
     def find(self, seq: int) -> Message | None:
         """Return the message with this sequence, if it is stored."""
@@ -44,6 +47,11 @@ class ModelStream(Stream):
     def remove(self, selected: list[Message]) -> int:
         self.removed += [message.seq for message in selected]
         return super().remove(selected) if selected else 0
+
+    def _store_delete_marker(self, marker: Message, expired: Message) -> None:
+        super()._store_delete_marker(replace(marker, timestamp=self.marker_time or marker.timestamp), expired)
+        if self.marker_time is not None:
+            self.marker_time += 1
 
     def find_duplicate(self, msg_id: str, now: int) -> int:
         return super().find_duplicate(msg_id, now) if msg_id in self.used_ids else 0

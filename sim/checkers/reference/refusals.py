@@ -105,6 +105,8 @@ def is_publish_refused(replay: Replay, batch: list[Request], now: Nanos) -> bool
     messages = [each for each in messages[:-1] if stream.config.captures(each.subject)] + messages[-1:]
     *earlier, last = [replace(each, subject=stream.config.transform(each.subject)) for each in messages]
     last = replace(last, timestamp=now)
+    if stream.config.discard == "old" and 0 < stream.config.max_bytes < last.stored_size(stream.config.storage):
+        return True  # Unlike nats-server and the reference, refjs does not remove every other message (STR-SEQ-003).
     if not last.header("Nats-Batch-Id"):
         return isinstance(stream.publish(last, has_interest=js.has_interest(last.subject)), ApiError)
     batches = AtomicBatches()

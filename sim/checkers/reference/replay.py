@@ -43,6 +43,7 @@ from refjs.core.stream.entries import (
     TrimRange,
 )
 from refjs.core.types.plain import decode_consumer_config, decode_stream_config
+from refjs.core.types.rule_set import RULES_12
 from refjs.reference import counters, retention, schedules
 from refjs.reference.atomic_batch import check_commit
 from refjs.reference.config import StreamConfig
@@ -88,6 +89,9 @@ class Replay:
     def apply(self, entry: GroupEntry) -> list[object]:
         """Return the entry's results: stored messages, deliveries, duplicates and refusals. Each is one element."""
         self.removed = []
+        self.stream.marker_time = None
+        if isinstance(entry, Expire | Adopt) and entry.rules >= RULES_12:
+            self.stream.marker_time = entry.timestamp - (entry.lead if isinstance(entry, Expire) else 0)
         results = self._apply_entry(entry)
         self._notify_consumers()
         return results

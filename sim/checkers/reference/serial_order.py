@@ -12,8 +12,9 @@ from typing import final
 from refjs.core.engine.observer import Change
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.replica.entries import Adopt, ReleaseForConsumer
-from refjs.core.replica.outcomes import BatchStored, list_rollup_purges
-from refjs.core.stream.entries import PurgeRange, Skipped, TrimPerSubject, TrimRange
+from refjs.core.replica.outcomes import BatchStored, GroupOutcome, PublishOutcomes, list_rollup_purges
+from refjs.core.stream.entries import PurgeRange, Removed, Skipped, Stored, TrimPerSubject, TrimRange
+from refjs.core.types.message import StoredMessage
 from sim.checkers.reference.model import Compared, ModelStream
 
 
@@ -24,15 +25,22 @@ class SerialOrder:
     def __init__(self, host: StreamHost, *, has_missed_entries: bool = False) -> None:
         """Begin a term. With ``has_missed_entries``, the messages that expired before it are not judged."""
         self._began, self._last_seq = host.engine.now, 0 if has_missed_entries else host.replica.stream.store.last_seq
+        self._last_ts = host.replica.stream.store.last_ts or 0
         self._rolled_up: set[int] = set()
         """The messages that a rollup without interest has replaced, and that a second entry is about to remove."""
 
     def judge_entry(self, stream: ModelStream, change: Change) -> Iterator[Compared]:
-        """Yield a difference for a part of a removal, because other entries could come before the next part."""
+        """Yield a difference for a part of a removal, or for a message that is not later than the last one."""
         entry, outcome = change.entry, change.outcome
-        is_step = isinstance(entry, PurgeRange | TrimRange | TrimPerSubject | ReleaseForConsumer)
+        is_step = isinstance(entry, PurgeRange | TrimRange | TrimPerSubject) or (
+            isinstance(entry, ReleaseForConsumer) and entry.name
+        )
         if is_step and change.replica.revision:  # A restore removes ranges before the stream exists.
             yield "entry", f"the step {type(entry).__name__}", "the whole removal"
+        for message in _list_stored_messages(outcome):
+            if message.ts <= self._last_ts and change.replica.stream.config.mirror is None:
+                yield f"timestamp of message {message.seq}", str(message.ts), f"a time after {self._last_ts}"
+            self._last_ts = message.ts
         if isinstance(entry, Adopt):  # ``max_age`` may have changed.
             self._last_seq = 0
         if isinstance(outcome, Skipped | BatchStored):
@@ -56,3 +64,10 @@ class SerialOrder:
             and 0 < (stream.expires_at(message) or 0) <= self._began
         ):
             yield "read after an expiry", f"sent or counted message {message.seq}", "no such message"
+
+
+def _list_stored_messages(outcome: GroupOutcome) -> list[StoredMessage]:
+    if isinstance(outcome, BatchStored | Removed):
+        return [each.message for each in (outcome.markers if isinstance(outcome, Removed) else outcome.messages)]
+    outcomes = outcome.outcomes if isinstance(outcome, PublishOutcomes) else [outcome]
+    return [each.message for each in outcomes if isinstance(each, Stored)]

@@ -48,14 +48,14 @@ def test_a_batch_that_is_idle_for_ten_seconds_is_abandoned() -> None:
 
 @pytest.mark.req("STR-BAT-003", "STR-SEQ-003")
 def test_batch_messages_get_the_timestamp_of_the_commit() -> None:
-    """All messages of a batch are stored at the commit, whenever they arrived, so timestamps never decrease."""
+    """All messages of a batch are stored at the commit, whenever they arrived, a nanosecond apart."""
     server = VirtualServer()
     client = _client(server)
     _publish(client, b"slow", 1)
     server.advance(SECOND)
     _publish(client, b"slow", 2, b"1")
     stored = [ask(client, "STREAM.MSG.GET.B", {"seq": seq})["message"] for seq in (1, 2)]
-    assert ["2023-11-14T22:13:21Z" in str(message) for message in stored] == [True, True]
+    assert [str(message).partition("T22:13:")[2].partition("Z")[0] for message in stored] == ["21", "21.000000001"]
 
 
 @pytest.mark.req("STR-CFG-032")

@@ -74,8 +74,8 @@ def _at(seconds: float) -> str:
 
 @pytest.mark.req("STR-SCH-006", "STR-LIM-002")
 def test_schedule_evicted_by_max_bytes_never_fires() -> None:
-    """A schedule that exceeds the stream's size is stored and removed immediately, and the server keeps running."""
-    server = VirtualServer(now=START)
+    """A schedule that exceeds the stream's size is stored and removed immediately by an imitated release."""
+    server = VirtualServer(now=START, release="2.15.4")
     client = _client(server)
     client.send(
         wire.pub(
@@ -244,4 +244,4 @@ def test_scheduled_messages_get_increasing_times_if_clock_is_behind() -> None:
     client = _client(after)
     after.advance(2 * SECOND)
 
-    assert [parse_time(time) - START - 100 * SECOND for time, _ in _fired(client)] == [1, 2]
+    assert [parse_time(time) - START - 100 * SECOND for time, _ in _fired(client)] == [2, 3]

@@ -29,6 +29,8 @@ class Origin:
         self.client = self.connect(b"SUB FAKE.API.> 1")
         self.asked: list[MsgReceived] = []
         self.deliver = b""
+        self.created = 1_000
+        """The time from which the origin's messages count."""
         self.configure("CREATE", **(config or {"mirror": {"name": "O", "external": ELSEWHERE}}))
 
     def connect(self, *lines: bytes) -> VirtualClient:
@@ -67,7 +69,7 @@ class Origin:
 
     def deliver_message(self, seq: int, consumer_seq: int, subject: bytes = b"o.a") -> None:
         """Send a message of the origin."""
-        reply = b"$JS.ACK.O.C-1.1.%d.%d.%d.0" % (seq, consumer_seq, 1_000 + seq % 1_000)
+        reply = b"$JS.ACK.O.C-1.1.%d.%d.%d.0" % (seq, consumer_seq, self.created + seq % 1_000)
         engine = self.server.broker.engine  # A client may not publish with this reply subject.
         message = Message(subject, reply, 0, b"x")
         message.target = self.deliver
@@ -161,6 +163,7 @@ def test_recreated_origin_is_copied_from_its_beginning() -> None:
     assert headers.get(request.headers, b"Nats-Stream-Identity") == b""
     assert start_of(request) == ("all", 0)
     origin.answer(request, b"id-2")
+    origin.created += 1_000
     origin.deliver_message(1, 1)
     origin.deliver_message(7, 2)
     assert origin.stored() == [1, 2, 3]

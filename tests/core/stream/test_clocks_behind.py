@@ -23,7 +23,7 @@ def test_scheduled_message_is_not_older_than_an_in_flight_publish() -> None:
     net.run(SECOND)
     for name in net.names:
         net.kill(name)
-    net.now -= 10 * MINUTE
+    net.set_clock_back(10 * MINUTE)
     for name in net.names:
         net.start(name)
     net.elect()

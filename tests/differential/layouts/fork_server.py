@@ -50,7 +50,8 @@ def _serve(home: str, log: str, arguments: list[str]) -> int:
 def main() -> None:
     """Fork servers until standard input is closed, and then kill those that still run."""
     os.setpgid(0, 0)
-    vars(profile)["DEFAULT"] = profile.profile(sys.argv[1])  # This must precede the server's imports.
+    # This must precede the server's imports.
+    vars(profile)["DEFAULT"] = vars(profile)["UNIMITATED"] = profile.profile(sys.argv[1])
     _preload()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # The kernel reaps the servers.
     for line in sys.stdin:

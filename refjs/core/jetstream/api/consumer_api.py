@@ -30,7 +30,7 @@ from refjs.core.jetstream.streams import stream_identity
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.replica.entries import CreateConsumer, ForConsumer
 from refjs.core.replica.outcomes import GroupOutcome
-from refjs.core.types.config import ConsumerConfig, Retention, StreamConfig
+from refjs.core.types.config import ConsumerConfig, ConsumerLimits, Retention, StreamConfig
 from refjs.core.types.plain import encode_config
 from refjs.core.types.profile import Profile
 
@@ -118,6 +118,9 @@ class ConsumerApi:
         profile, quota = self._engine.profile, self._streams.quota
         if (refused := quota.check_consumer_tier(stream_config, asked.config)) is not None:
             return refused
+        if profile.corrects_faults and sourcing.is_sourcing_consumer(asked.config):
+            # The limits are meant for applications, and would keep a mirror or source from copying (STR-MIR-015).
+            stream_config = replace(stream_config, consumer_limits=ConsumerLimits())
         config = rules.with_defaults(asked.config, stream_config, profile, pedantic=asked.pedantic, known=known)
         if isinstance(config, ApiError):
             return config
@@ -256,7 +259,9 @@ class ConsumerApi:
             stream.pending_changes.end(name)
 
         stream.pending_changes.record_proposed_change(name)
-        create = CreateConsumer(name, encode_config(config), stream.timestamp())
+        # A start time among the messages of this turn is not in the future, although it is after the turn's time.
+        latest = min(config.opt_start_time or 0, self._engine.now + self._engine.message_clock.lead)
+        create = CreateConsumer(name, encode_config(config), max(stream.timestamp(), latest))
         if config.sourcing and known is not None:
             stream.propose(create)
             stream.propose(ForConsumer(name, build_reset_entry(stream, config, 0)), answer)  # CON-SRC-005

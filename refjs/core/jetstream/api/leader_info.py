@@ -7,12 +7,13 @@ from typing import Final, final
 
 from refjs.core.api_json import answers
 from refjs.core.consumer.config import exceeds_consumer_limits, replica_count
+from refjs.core.consumer.sourcing import is_sourcing_consumer
 from refjs.core.engine.cluster_view import ReplyCallback
 from refjs.core.engine.engine import Engine
 from refjs.core.jetstream.api.account_streams import AccountStreams
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.storage.codec import Reader, Writer
-from refjs.core.types.config import ConsumerLimits
+from refjs.core.types.config import ConsumerConfig, ConsumerLimits
 from refjs.core.types.rule_set import RULES_11
 from refjs.core.types.steps import Steps
 
@@ -103,12 +104,15 @@ def answer_meta_query_for_stream(host: StreamHost, about: str) -> bytes:
     if about.startswith(_BEYOND):
         most, longest = map(int, about.split()[1:])
         limits = ConsumerLimits(inactive_threshold=longest, max_ack_pending=most)
-        if not any(exceeds_consumer_limits(config, limits) for config, _ in host.replica.tally.list_kinds()):
+
+        def exceeds(config: ConsumerConfig) -> bool:
+            is_exempt = host.engine.profile.corrects_faults and is_sourcing_consumer(config)
+            return not is_exempt and exceeds_consumer_limits(config, limits)
+
+        if not any(exceeds(config) for config, _ in host.replica.tally.list_kinds()):
             return b""
         consumers = host.replica.consumers.items()
-        return ", ".join(
-            [name for name, consumer in consumers if exceeds_consumer_limits(consumer.config, limits)]
-        ).encode()
+        return ", ".join([name for name, consumer in consumers if exceeds(consumer.config)]).encode()
     if about != USAGE:
         return b""
     writer = Writer()

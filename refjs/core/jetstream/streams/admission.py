@@ -14,10 +14,12 @@ from refjs.core.jetstream.account_quota import AccountQuota
 from refjs.core.jetstream.disk_space import has_disk_space
 from refjs.core.replica.replica import Replica
 from refjs.core.stream import schedules
+from refjs.core.stream.dialects import find_dialect
 from refjs.core.stream.entries import Publish
 from refjs.core.stream.store import stored_size
-from refjs.core.types.config import StorageKind, StreamConfig
+from refjs.core.types.config import Discard, StorageKind, StreamConfig
 from refjs.core.types.log_line import Level
+from refjs.core.types.rule_set import RULES_12
 from refjs.core.wire import headers
 
 _FILE_RECORD_MAX: Final = 32 << 20
@@ -95,6 +97,19 @@ def check_file_message_size(storage: StorageKind, message: Publish) -> ApiError 
         return None
     size = stored_size(storage, message.subject, message.header_size, message.body)
     return table.STREAM_STORE_FAILED.filled("message too large") if size > _FILE_RECORD_MAX else None
+
+
+def check_fits_stream(engine: Engine, config: StreamConfig, message: Publish) -> ApiError | None:
+    """Return an error if ``discard: old`` would remove every other message, and then ``message`` (STR-SEQ-003)."""
+    is_larger = 0 < config.max_bytes < stored_size(config.storage, message.subject, message.header_size, message.body)
+    is_refused = is_larger and config.discard is Discard.OLD and engine.profile.corrects_faults
+    return table.STREAM_MESSAGE_EXCEEDS_MAXIMUM if is_refused else None
+
+
+def name_dialect(engine: Engine, message: Publish) -> None:
+    """Let a message that is about to be proposed name the release by whose rules it applies."""
+    if engine.cluster_view.rules >= RULES_12:
+        message.rules, message.dialect = RULES_12, find_dialect(engine.profile)
 
 
 def validate_no_interest_message(replica: Replica, message: Publish) -> ApiError | None:

@@ -31,7 +31,9 @@ class ExpiryTimer:
         host, now = self._host, self._host.engine.now
         if host.pause.defers:  # The entry that is being applied may change the deadline.
             host.pause.defer(self.start)
-        elif (deadline := host.replica.stream.next_deadline()) is not None and deadline <= now:
+        elif (
+            deadline := host.replica.stream.next_deadline()
+        ) is not None and deadline <= now + host.engine.message_clock.lead:
             self._propose_expiry(now, pauses=True)
         else:
             self.schedule_next_expiry()
@@ -56,7 +58,7 @@ class ExpiryTimer:
         if self._is_running and not self.is_proposed:
             deadline, pending = self._host.replica.stream.next_deadline(), self.timer.deadline
             if deadline is not None:
-                deadline = max(deadline, self._checked_at + _PACE)
+                deadline = max(deadline - self._host.engine.message_clock.lead, self._checked_at + _PACE)
             elif pending is None:
                 self._checked_at = 0  # No expiry is pending, so the minimum interval does not delay the next expiry.
             if pending is not None and (deadline is None or pending < deadline):
@@ -78,8 +80,8 @@ class ExpiryTimer:
     def _propose_expiry(self, now: Nanos, *, pauses: bool) -> None:
         host, config = self._host, self._host.replica.stream.config
         self.is_proposed, self._checked_at = True, now
-        # Delete markers get the timestamp of the ``Expire`` entry.
-        entry = make_expire_entry(config, host.timestamp() if config.subject_delete_marker_ttl > 0 else now)
+        # The timer may be early by the clock's lead, and the last message of the same turn late by as much.
+        entry = make_expire_entry(config, now + 2 * host.engine.message_clock.lead)
         if pauses:
             host.propose_and_pause(entry)
         else:

@@ -91,6 +91,8 @@ def finish_entry(
             yield 4 * len(chunk)
         replica.terminated.clear()
     markers = outcome.markers if isinstance(outcome, Removed) else []
+    if markers:
+        host.engine.message_clock.take_timestamps(host.engine.now, len(markers))
     for marker in markers[:-few]:
         _on_marker_stored(host, marker)
         yield 2

@@ -1,4 +1,4 @@
-"""The removals that take more than one log entry.
+"""The removals that take more than one log entry, or that fall to a new leader.
 
 A purge, an update, an expiry and a consumer's deletion are one entry each, which pauses the stream if it takes long
 (``stream_pause``). Version 0.6.0 removed messages in advance, after a ``BeginRemoval`` entry that names the last entry.
@@ -9,9 +9,10 @@ from __future__ import annotations
 
 from refjs.core.jetstream.consumers.acks import Answer
 from refjs.core.jetstream.streams.rare_entries import ServedStream
-from refjs.core.replica.entries import Adopt, BeginRemoval, DeleteConsumer, RemoveUnneeded
+from refjs.core.replica.entries import Adopt, BeginRemoval, DeleteConsumer, ReleaseForConsumer, RemoveUnneeded
 from refjs.core.types.config import Retention
 from refjs.core.types.rule_set import RULES_11
+from refjs.core.types.steps import Steps
 
 
 def delete_consumer(host: ServedStream, name: str, answer: Answer) -> None:
@@ -36,3 +37,22 @@ def finish_begun_removals(host: ServedStream) -> None:
             host.propose_and_pause(Adopt(last.config, last.revision, host.timestamp(), rules=last.rules))
         else:
             host.propose_and_pause(last)
+
+
+def remove_unmatched_messages(host: ServedStream) -> Steps[None]:
+    """Remove the messages that a change to interest retention has left, although no filter matches them (STR-RET-005).
+
+    As in nats-server, only the new leader of several replicas does so.
+    """
+    replica, store = host.replica, host.replica.stream.store
+    if replica.stream.config.retention is not Retention.INTEREST or len(host.assignment.peers) == 1:
+        return
+    if not replica.consumers or not all(each.filters for each in replica.consumers.values()):
+        return
+    start, end = store.last_seq + 1, 0
+    for chain in store.subjects.values.values():
+        if not replica.consumers_for_subject(chain.subject):
+            start, end = min(start, chain.oldest_seq), max(end, chain.newest_seq + 1)
+        yield 1
+    if start < end and host.leading:
+        host.propose_and_pause(ReleaseForConsumer("", start, end))

@@ -113,10 +113,40 @@ class SourceReader(Worker):
     """Copies messages from one origin stream; ``key`` identifies the source, or is ``MIRROR`` for a mirror."""
 
     __slots__ = (
-        "_account", "_answering", "_delivery", "_early", "_engine", "_error", "_failures", "_flow", "_group",
-        "_heard", "_held", "_held_until", "_identity", "_in_flight", "_is_new_origin", "_kind", "_lag", "_level",
-        "_made", "_name", "_offset", "_origin_time", "_phase", "_seq", "_stalls", "_subscriptions", "_timer",
-        "_transforms", "_unheard", "_waiting", "_was_refused", "key", "source",
+        "_account",
+        "_answering",
+        "_delivery",
+        "_early",
+        "_engine",
+        "_error",
+        "_failures",
+        "_flow",
+        "_group",
+        "_heard",
+        "_held",
+        "_held_until",
+        "_identity",
+        "_in_flight",
+        "_is_new_origin",
+        "_kind",
+        "_lag",
+        "_level",
+        "_made",
+        "_name",
+        "_offset",
+        "_origin_time",
+        "_phase",
+        "_seq",
+        "_skipped",
+        "_stalls",
+        "_subscriptions",
+        "_timer",
+        "_transforms",
+        "_unheard",
+        "_waiting",
+        "_was_refused",
+        "key",
+        "source",
     )  # fmt: skip
 
     def __init__(  # noqa: PLR0915 - one statement per field
@@ -145,6 +175,8 @@ class SourceReader(Worker):
         """The name of this reader's consumer on the origin stream, or an empty string if no consumer exists."""
         self._identity = b""
         self._is_new_origin = False  # Whether the origin stream has been deleted and recreated.
+        self._skipped: Seq = 0
+        """The last message of a restored origin that this stream had already copied."""
         self._failures = 0
         self._error: ApiError | None = None
         self._heard: Nanos | None = None
@@ -202,17 +234,21 @@ class SourceReader(Worker):
         reports_origin = position is not None and self.key != MIRROR and self._engine.profile.sources_report_origin
         seq = position.seq - position.offset if reports_origin and position is not None else 0
         error = self._error or (table.SOURCE_CONSUMER_FLOW_CONTROL_STALLED if self._stalls >= _STALLS_MAX else None)
-        return SourceInfo(self.source, self._lag, active, seq, "" if error is None else error.to_json())
+        return SourceInfo(self.source, self._count_uncopied(), active, seq, "" if error is None else error.to_json())
+
+    def _count_uncopied(self) -> int:
+        return self._lag + len(self._in_flight) + len(self._waiting)
 
     def lag(self) -> int:
         """Return the known number of messages in the origin stream that have not been copied yet."""
-        return _UNKNOWN if self._heard is None else self._lag + len(self._in_flight) + len(self._waiting)
+        return _UNKNOWN if self._heard is None else self._count_uncopied()
 
     def _close_subscriptions(self) -> None:
         for subscription in self._subscriptions:
             self._account.unsubscribe(subscription)
         self._subscriptions = []
         self._early = []
+        self._lag += len(self._waiting)
         self._waiting.clear()
         self._flow, self._stalls = b"", 0
         if self._unheard:
@@ -281,7 +317,7 @@ class SourceReader(Worker):
     def _ask(self) -> None:
         """Request a consumer on the origin stream that starts after the last copied message."""
         self._close_subscriptions()
-        self._held = None
+        self._held, self._skipped = None, 0
         position = self._group.replica.positions.copied_position(self.key)
         if position is not None and position.identity == self._identity:
             self._is_new_origin = False
@@ -449,8 +485,19 @@ class SourceReader(Worker):
         else:
             self._delivery, self._stalls = delivered.consumer_seq, 0
             self._lag = delivered.pending
-            if delivered.seq > self._seq or 0 < self._origin_time < delivered.ts:
+            if self._is_new_origin and not self._seq and self._was_copied_before_restore(delivered.seq, delivered.ts):
+                self._skipped = delivered.seq
+            elif delivered.seq > self._seq or 0 < self._origin_time < delivered.ts:
                 self._copy_message(message, delivered.seq, delivered.ts)
+
+    def _was_copied_before_restore(self, seq: Seq, ts: Nanos) -> bool:
+        """Return whether a new origin's message is an old one. A restore changes the identity, but no timestamp."""
+        positions = self._group.replica.positions
+        last = positions.copied_position(self.key)
+        is_old = (
+            last is not None and seq <= last.seq - last.offset and ts <= positions.find_latest_origin_time(self.key)
+        )
+        return is_old and self._engine.profile.corrects_faults
 
     def _copy_message(self, copied: Message, seq: Seq, ts: Nanos) -> None:
         """Convert a message from the origin to its stored form and propose it to the stream's log."""
@@ -519,6 +566,7 @@ class SourceReader(Worker):
         text = f"Stream {self._log_label()} cannot store what it copies from {self.source.name}: {refused.text}"
         self._engine.log_rate_limited(Level.WARN, text)
         self._held, self._was_refused = message, True
+        self._lag += self._engine.profile.corrects_faults
         self._held_until = self._engine.now + _SILENCE_MAX
         self._recreate_consumer_after_delay(_RETRY_FIRST)
 
@@ -529,7 +577,9 @@ class SourceReader(Worker):
         seq = self._in_flight.popleft()
         position = self._group.replica.positions.copied_position(self.key)
         copied = position is not None and position.seq >= seq
-        if isinstance(outcome, Refused | Unexpected) and not copied and self._phase is _Phase.MESSAGES:
+        is_missing = isinstance(outcome, Refused | Unexpected) and not copied
+        self._lag += is_missing and self._engine.profile.corrects_faults
+        if is_missing and self._phase is _Phase.MESSAGES:
             self._was_refused = isinstance(outcome, Refused)
             self._recreate_consumer_after_delay(_RETRY_FIRST)
         self._confirm_soon()
@@ -567,7 +617,10 @@ class SourceReader(Worker):
         if not flow or self._in_flight:
             self._flow = flow
             return
-        pairs = [(b"Nats-Last-Consumer", b"%d" % self._delivery), (b"Nats-Last-Stream", b"%d" % self._seq)]
+        pairs = [
+            (b"Nats-Last-Consumer", b"%d" % self._delivery),
+            (b"Nats-Last-Stream", b"%d" % (self._seq or self._skipped)),
+        ]
         block = headers.build(b"", pairs)
         self._engine.router.post(self._account, flow, b"", len(block), block)
 

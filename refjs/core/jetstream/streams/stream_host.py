@@ -23,7 +23,9 @@ from refjs.core.jetstream.consumers.leadership import Leadership
 from refjs.core.jetstream.streams import atomic_batches
 from refjs.core.jetstream.streams.admission import (
     check_file_message_size,
+    check_fits_stream,
     check_storage_limits,
+    name_dialect,
     strip_headers_for_storage,
     validate_no_interest_message,
 )
@@ -39,6 +41,7 @@ from refjs.core.jetstream.streams.checkpoint_timer import CheckpointTimer
 from refjs.core.jetstream.streams.consumer_stops import stop_consumers, stop_deleted_consumers
 from refjs.core.jetstream.streams.counter_totals import check_total_readable, remove_total_if_lost
 from refjs.core.jetstream.streams.direct_get import DirectGet, direct_get_subscriptions
+from refjs.core.jetstream.streams.entry_stamps import EntryStamps
 from refjs.core.jetstream.streams.expiring_entries import make_adopt_entry
 from refjs.core.jetstream.streams.expiry_timer import ExpiryTimer
 from refjs.core.jetstream.streams.fast_batches import FastBatches
@@ -47,7 +50,7 @@ from refjs.core.jetstream.streams.leader_advisories import LeaderAdvisories
 from refjs.core.jetstream.streams.pending_answers import PendingAnswers
 from refjs.core.jetstream.streams.publishers import PubAcks, PublishBuffer
 from refjs.core.jetstream.streams.rare_entries import ServedStream, finish_entry, follow_up_rare_entry
-from refjs.core.jetstream.streams.removals import delete_consumer, finish_begun_removals
+from refjs.core.jetstream.streams.removals import delete_consumer, finish_begun_removals, remove_unmatched_messages
 from refjs.core.jetstream.streams.rollup_purges import RollupPurges
 from refjs.core.jetstream.streams.schedule_endings import raise_rules_if_ends_schedule
 from refjs.core.jetstream.streams.scheduler import Scheduler
@@ -88,6 +91,7 @@ from refjs.core.stream.publish_headers import msg_id_if_only_header
 from refjs.core.types.config import Retention, StreamConfig
 from refjs.core.types.log_line import Level
 from refjs.core.types.message import LostMessage, Message
+from refjs.core.types.plain import decode_stream_config
 from refjs.core.types.records import GroupInfo, StreamInfo
 from refjs.core.types.steps import Steps, finish
 from refjs.core.types.units import Nanos, Seq, Subject
@@ -95,6 +99,8 @@ from refjs.core.wire import headers
 
 _PLAIN_MAX: Final = 31 << 20
 """Messages with a body above this size need an exact check against the file storage size limit."""
+_STORED_EXTRA_MAX: Final = 30
+"""The most that a message without headers takes in a store, in addition to its subject and its body."""
 _CONSUMER_START_WORK: Final = 4
 
 
@@ -104,8 +110,8 @@ class StreamHost(ServedStream):
 
     __slots__ = (
         "_acks", "_answers", "_background", "_batch_acks", "_batches", "_buffer", "_checkpoints", "_forgotten",
-        "_listening_to", "_pending_answers", "_rollups", "_sources", "_subscriptions", "_was_open",
-        "account", "advisories", "assignment", "consumers", "engine", "expiry", "fast_batches",
+        "_limiting", "_listening_to", "_pending_answers", "_rollups", "_sources", "_stamps", "_subscriptions",
+        "_was_open", "account", "advisories", "assignment", "consumers", "engine", "expiry", "fast_batches",
         "leadership", "leading", "log", "mapping", "name", "pause", "pending_changes", "quota", "replica", "restoring",
         "scheduler", "waiting",
     )  # fmt: skip
@@ -130,6 +136,9 @@ class StreamHost(ServedStream):
             engine, self.propose, self.timestamp, self.transformed_subject, self.remove_unreadable_message, self.waiting
         )
         self._rollups = RollupPurges(self)
+        self._stamps = EntryStamps(engine)
+        self._limiting = config
+        """The latest configuration in the metadata, whose ``max_bytes`` holds for new proposals."""
         self.expiry = ExpiryTimer(self)
         self._background = BackgroundWork(self)
         self._checkpoints = CheckpointTimer(engine, lambda: self.log)
@@ -210,6 +219,7 @@ class StreamHost(ServedStream):
 
     def apply_restore_part(self, part: GroupEntry) -> None:
         """Append and apply one entry of a restore, before the stream starts serving clients (STR-RST-003)."""
+        self._stamps.stamp_entry(self.replica.stream.store, part)
         self.log.propose(part)
         self.drain()
 
@@ -229,17 +239,21 @@ class StreamHost(ServedStream):
             self.propose(DeleteConsumer(name, keeps_messages=is_interest))
         self._subscribe_to_subjects()
         if may_pause and not self.pause.is_on:
-            self.pause.read(self._take_over())
+            self.pause.read(self._take_over(is_elected=True))
         else:
-            finish(self._take_over())
+            finish(self._take_over(is_elected=may_pause))
 
-    def _take_over(self) -> Steps[None]:
+    def _take_over(self, *, is_elected: bool) -> Steps[None]:
         """Start the consumers and the stream's own work, unless this server is deposed meanwhile."""
         for consumer in list(self.replica.consumers.values()):
             self.start_serving_consumer(consumer, takes_over=True)
             yield _CONSUMER_START_WORK
             if not self.leading:
                 return
+        if is_elected:
+            yield from remove_unmatched_messages(self)
+        if not self.leading:
+            return
         self.scheduler.start_serving(self.replica.stream)
         self._rollups.take_over()
         finish_begun_removals(self)
@@ -321,7 +335,7 @@ class StreamHost(ServedStream):
 
     def apply_assignment(self, assignment: AssignStream, reply: Subject, kind: str) -> None:
         """Handle a new assignment, which results from a stream update or a repeated create request (STR-CRT-003)."""
-        self.assignment = assignment
+        self.assignment, self._limiting = assignment, decode_stream_config(assignment.config)
         if kind:
             self._pending_answers.queue_update_response(reply, kind)
         else:
@@ -339,11 +353,10 @@ class StreamHost(ServedStream):
     def timestamp(self) -> Nanos:
         """Return the current time, or a time just after the last entry if a previous leader's clock was ahead.
 
-        Message timestamps must stay distinct and ordered despite clock skew, so that a lookup by start time finds the
-        correct message (STR-SEQ-006).
+        A stored message gets its final timestamp from ``EntryStamps``.
         """
         now, latest = self.engine.now, self.replica.stream.timestamp
-        return now if now >= latest else latest + 1
+        return now if now + self.engine.message_clock.lead >= latest else latest + 1
 
     def receive(self, message: Message) -> bool:
         """Store a published message, batching consecutive plain messages into one log entry (STR-PUB-001)."""
@@ -358,6 +371,7 @@ class StreamHost(ServedStream):
             message.header_size
             or is_due
             or len(message.body) > _PLAIN_MAX
+            or 0 < self._limiting.max_bytes < len(message.body) + len(message.subject) + _STORED_EXTRA_MAX
             or router.trace is not None
             or reply.endswith(FAST_BATCH)
         )
@@ -367,7 +381,7 @@ class StreamHost(ServedStream):
             self._receive_publish_individually(message, is_due=is_due)
         else:
             subject = self.transformed_subject(message.subject)
-            self._buffer.add(Publish(subject, 0, message.body, self.timestamp()), reply)
+            self._buffer.add(Publish(subject, 0, message.body, 0), reply)
         return True
 
     def _hold_if_paused(self, message: Message) -> bool:
@@ -385,10 +399,11 @@ class StreamHost(ServedStream):
 
     def _propose_messages(self, entry: Publish | Publishes, publishers: list[Subject]) -> None:
         """Propose published messages to the log, unless this replica is not the leader."""
+        messages = [entry] if isinstance(entry, Publish) else entry.messages
         if self.pause.defers:
-            messages = [entry] if isinstance(entry, Publish) else entry.messages
             self.pause.defer(partial(self._buffer.propose_rows, messages, publishers))
             return
+        self._stamps.stamp_messages(self.replica.stream.store, messages)
         index = self.log.propose(entry)
         if index == 0:
             return
@@ -420,7 +435,9 @@ class StreamHost(ServedStream):
         config = self.replica.stream.config
         if config.allow_msg_schedules:
             raise_rules_if_ends_schedule(self.engine, message)
-        refused = check_file_message_size(self.replica.stream.config.storage, message)
+        if needs_care:
+            name_dialect(self.engine, message)
+        refused = check_file_message_size(config.storage, message) or self._check_fits_stream(message)
         is_atomic = needs_care and bool(headers.get(published.headers(), atomic_batches.ID))
         if refused is None and config.allow_msg_counter:
             refused = check_total_readable(self.engine, self.replica.stream, subject)
@@ -440,6 +457,13 @@ class StreamHost(ServedStream):
         else:
             self._propose_messages(message, [reply])
 
+    def _check_fits_stream(self, message: Publish) -> ApiError | None:
+        stream = self.replica.stream
+        if self._limiting.max_bytes <= 0 or not self.replica.would_retain_subject(message.subject):
+            return None
+        stored = stream.with_counter_total(message) if stream.config.allow_msg_counter else message
+        return check_fits_stream(self.engine, self._limiting, stored)
+
     def _refuse_publish(self, reply: Subject, error: ApiError) -> None:
         if reply and not self.replica.stream.config.no_ack:
             self._acks.send_error(reply, error)
@@ -454,6 +478,7 @@ class StreamHost(ServedStream):
         stream = self.replica.stream
         is_due = self.quota.is_watched and self.quota.count_bytes_and_precheck(len(message.body))
         over = is_due and self._check_storage_limits([message])
+        over = over or self._check_fits_stream(message)
         return over or copying.check_can_store_copy(stream, message, mirrored=stream.config.mirror is not None)
 
     def propose(self, entry: GroupEntry, answer: Answer | None = None) -> None:
@@ -467,10 +492,11 @@ class StreamHost(ServedStream):
         if self.pause.defers:
             self.pause.defer(partial(self._propose_entry, entry, answer, pauses=pauses))
             return
+        stores_markers = self._stamps.stamp_entry(self.replica.stream.store, entry)
         index = self.log.propose(entry)
         if index == 0:
             return
-        if pauses:
+        if pauses or stores_markers:
             self.pause.await_entry(index)
         if answer is not None:
             self._answers[index] = answer
