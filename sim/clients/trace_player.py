@@ -171,7 +171,10 @@ class TracePlayer:
         if self._is_standalone:
             return numbers[: len(steps)]
         trace = replace(named.trace, steps=steps)
-        return [numbers[n] for n in comparable_step_indexes(trace, has_exact_clocks=self._operator.has_exact_clocks)]
+        indexes = comparable_step_indexes(
+            trace, self._action.replicas, has_exact_clocks=self._operator.has_exact_clocks
+        )
+        return [numbers[n] for n in indexes]
 
     def _play_trace(self, named: NamedTrace) -> None:
         world, wanted = self._app.world, played_step_numbers(named, self._action)

@@ -30,6 +30,7 @@ _UNPIN: Final = re.compile(r"\$JS\.API\.CONSUMER\.UNPIN\.([^.]+\.[^.]+)")
 _CREATE: Final = re.compile(r"\$JS\.API\.STREAM\.CREATE\.([^.]+)")
 _ABOUT_PEERS: Final = re.compile(r"\$JS\.API\.((STREAM|CONSUMER)\.(LEADER|PEER|CANCEL_MOVE)|SERVER|META)\.")
 _CONSUMER_CREATE: Final = ("$JS.API.CONSUMER.CREATE.", "$JS.API.CONSUMER.DURABLE.CREATE.")
+_UPDATE: Final = "$JS.API.STREAM.UPDATE."
 _NEW_YEAR: Final = b" 0 0 1 JAN"
 """Every simulation starts at midnight on 1 January, so a schedule for that minute can fire during a slow restart."""
 _PLACING: Final = ("num_replicas", "placement", "persist_mode")
@@ -38,7 +39,7 @@ _NOT_FOUND: Final = {"STREAM": (404, 10059), "CONSUMER": (404, 10014)}
 _BAD_REQUEST: Final = 400
 
 
-def comparable_step_indexes(trace: Trace, *, has_exact_clocks: bool) -> list[int]:
+def comparable_step_indexes(trace: Trace, replicas: int, *, has_exact_clocks: bool) -> list[int]:
     """Return the indexes of the steps to which a cluster must respond as a standalone server does.
 
     Requests about leaders and peers are left out. The result ends before the first step after which the states may
@@ -53,9 +54,25 @@ def comparable_step_indexes(trace: Trace, *, has_exact_clocks: bool) -> list[int
             break
         if isinstance(step, Restart) and has_timers(replace(trace, steps=trace.steps[:position])):
             break  # The timers of a cluster would fire during its elections.
+        is_update = isinstance(step, Request) and step.subject.startswith(_UPDATE)
+        if is_update and replicas > 1 and _may_leave_unmatched(trace, position):
+            break  # A new leader removes those messages, and a standalone server keeps them (STR-RET-005).
         if not (isinstance(step, Request) and _ABOUT_PEERS.match(step.subject)):
             positions.append(position)
     return positions
+
+
+def _may_leave_unmatched(trace: Trace, position: int) -> bool:
+    """Return whether an update changes a stream to interest retention, after a consumer with a filter was created."""
+    step = trace.steps[position]
+    if not (isinstance(step, Request) and isinstance(step.json, dict) and step.json.get("retention") == "interest"):
+        return False
+    info = Request(at=step.at, account=step.account, lane="before", subject=step.subject.replace("UPDATE", "INFO", 1))
+    before = refjs_replies_or_error(replace(trace, steps=[*trace.steps[:position], info])).get("before", ())
+    was_limits = any(b'"retention":"limits"' in msgspec.json.encode(json_body_of(each)) for each in before)
+    creations = [each for each in trace.steps[:position] if isinstance(each, Request)]
+    filters = [each for each in creations if each.subject.startswith(_CONSUMER_CREATE)]
+    return was_limits and b'"filter_subject' in msgspec.json.encode(filters)
 
 
 def adapt_trace_to_cluster(trace: Trace, replicas: int) -> Trace:

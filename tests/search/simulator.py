@@ -87,7 +87,12 @@ def judge_plan(trace: Trace, plan: Plan, seed: int) -> Verdict:
 
 
 def _has_comparable_steps(trace: Trace, plan: Plan) -> bool:
-    return bool(trace.steps if len(plan.server_names) == 1 else comparable_step_indexes(trace, has_exact_clocks=True))
+    (action,) = plan.clients or ()
+    assert isinstance(action, Play)
+    is_standalone = len(plan.server_names) == 1
+    return bool(
+        trace.steps if is_standalone else comparable_step_indexes(trace, action.replicas, has_exact_clocks=True)
+    )
 
 
 def _injected(done: Run, trace: Trace) -> list[str]:

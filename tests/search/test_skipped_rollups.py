@@ -90,5 +90,5 @@ def test_rollup_without_interest_removes_the_same_messages_as_the_reference(name
 def test_rollup_without_interest_survives_kills_and_a_damaged_log(name: str) -> None:
     """The removal has its own log entry, which the leader proposes after the rollup."""
     trace = TRACES[name]
-    assert simulator.judge_plan(trace, simulator.plan_for(trace, 0, (3, 3), Ending.KILL, 3), 0).failure == ""
+    assert simulator.judge_plan(trace, simulator.plan_for(trace, 0, (3, 1), Ending.KILL, 3), 0).failure == ""
     assert replay.decide(trace, 0).failure == ""

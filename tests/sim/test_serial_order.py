@@ -12,6 +12,7 @@ import pytest
 
 from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
 from refjs.core.broker.broker import Broker
+from refjs.core.cluster.groups.read_lease import ReadLease
 from refjs.core.cluster.node import Node
 from refjs.core.cluster.routes.events import PeerLost
 from refjs.core.engine.events import SecurityChanged
@@ -208,6 +209,7 @@ def _report_counts(*hosts: StreamHost) -> None:
 def judge(monkeypatch: pytest.MonkeyPatch) -> Iterator[_Judges]:
     """Judge every server, also when it adds a stream's size to a total. No finding may be left at the end."""
     judges = _Judges()
+    monkeypatch.setattr(ReadLease, "may_read", lambda *_: True)  # A read would otherwise outwait every pause.
 
     def call_after(owner: object, name: str, watch: Callable[..., object]) -> None:
         original = getattr(owner, name)

@@ -20,7 +20,6 @@ from refjs.core.engine.flow_control import FlowControl
 from refjs.core.engine.fsync_gate import FsyncGate
 from refjs.core.engine.jobs import JobQueue
 from refjs.core.engine.logs import Logs
-from refjs.core.engine.message_clock import MessageClock
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.outputs import Outputs
 from refjs.core.engine.receipts import Receipts
@@ -33,6 +32,7 @@ from refjs.core.storage.body_store import UnreadableMessage
 from refjs.core.storage.disk import DiskError
 from refjs.core.subject.grammar import has_wildcards, matches
 from refjs.core.types.log_line import Level, LogLine
+from refjs.core.types.message import MessageClock
 from refjs.core.types.rng import Rng
 from refjs.core.types.steps import Steps
 from refjs.core.types.units import SECOND, ConnId, Nanos, Subject

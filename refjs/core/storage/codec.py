@@ -285,3 +285,29 @@ def digest(data: bytes) -> bytes:
     from hashlib import blake2b  # noqa: PLC0415 - loads OpenSSL, which only replica comparisons need
 
     return blake2b(data, digest_size=_DIGEST_SIZE).digest()
+
+
+_LOW_BITS: Final = 6
+_LOW_MASK: Final = (1 << _LOW_BITS) - 1
+_FIRST_BYTES: Final = [bytes([0x80 | low << 1]) for low in range(_LOW_MASK + 1)]
+"""The first byte of a large timestamp's encoding, by the timestamp's low bits. The lowest bit holds the sign."""
+
+
+@final
+class TimestampEncoder:
+    """A varint has its low bits first, so timestamps that are nanoseconds apart mostly differ in the first byte."""
+
+    __slots__ = ("_high", "_rest")
+
+    def __init__(self) -> None:
+        self._high = 0
+        self._rest = b""
+
+    def encode(self, timestamp: int) -> bytes:
+        """Return the bytes that ``Writer.i64`` writes."""
+        high = timestamp >> _LOW_BITS
+        if high > 0 and high == self._high:
+            return _FIRST_BYTES[timestamp & _LOW_MASK] + self._rest
+        encoded = encode_varint(zigzag_encode(timestamp))
+        self._high, self._rest = high, encoded[1:]
+        return encoded

@@ -11,8 +11,7 @@ from collections import deque
 from itertools import islice
 from typing import final
 
-from refjs.core.storage.codec import Writer
-from refjs.core.storage.timestamp_encoder import TimestampEncoder
+from refjs.core.storage.codec import TimestampEncoder, Writer
 from refjs.core.types.steps import Steps
 from refjs.core.types.units import Nanos, Seq
 

@@ -10,8 +10,7 @@ from __future__ import annotations
 from typing import Final, assert_never, final
 
 from refjs.core.errors.table import ApiError
-from refjs.core.storage.codec import CorruptData, Reader, Writer, encode_varint, read_blob_at
-from refjs.core.storage.timestamp_encoder import TimestampEncoder
+from refjs.core.storage.codec import CorruptData, Reader, TimestampEncoder, Writer, encode_varint, read_blob_at
 from refjs.core.stream.dialects import DIALECTS, UNNAMED
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.rule_set import (
@@ -69,7 +68,7 @@ def with_timestamp(entry: Publish, timestamp: Nanos) -> Publish:
 class Expire:
     """Advance the stream's time to ``timestamp``, and remove the messages that have expired (STR-LIM-010).
 
-    From ``RULES_12``, the delete markers begin ``lead`` before ``timestamp`` (``engine.message_clock``).
+    From ``RULES_12``, the delete markers begin ``lead`` before ``timestamp`` (``types.message.MessageClock``).
     """
 
     __slots__ = ("lead", "rules", "timestamp")

@@ -145,3 +145,26 @@ class StoredMessage:
     def payload(self) -> bytes:
         """Return the payload, which follows the header block."""
         return self.body[self.header_size :] if self.header_size else self.body
+
+
+@final
+class MessageClock:
+    """Gives each message the time of its turn, or one nanosecond more than the previous one (STR-SEQ-005)."""
+
+    __slots__ = ("_latest", "lead")
+
+    def __init__(self) -> None:
+        self._latest: Nanos = 0
+        self.lead: Nanos = 0
+        """The most by which a timestamp has exceeded the time of its turn, which is a nanosecond per message.
+
+        A check for expired messages allows for it, so that a stopped clock that is advanced by ``max_age`` expires all.
+        """
+
+    def take_timestamps(self, now: Nanos, count: int) -> Nanos:
+        """Return the first of ``count`` consecutive timestamps."""
+        first = now if now > self._latest else self._latest + 1
+        self._latest = first + count - 1
+        if self._latest - now > self.lead:  # noqa: PLR1730 - ``max`` would cost a call per message
+            self.lead = self._latest - now
+        return first

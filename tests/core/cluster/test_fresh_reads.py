@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+from dataclasses import replace
 from random import Random
 
 import pytest
@@ -112,3 +113,17 @@ def test_survivor_of_two_replicas_answers_if_it_has_applied_every_write(
     inbox = _ask(reader)
     net.run(SECOND)
     assert _find_value(reader, inbox) == value
+
+
+@pytest.mark.parametrize(("cut", "answered"), [(SECOND, 99), (5 * SECOND, 0)])
+def test_reads_that_wait_for_a_quorum_are_bounded_in_number_and_time(cut: int, answered: int) -> None:
+    """Of 200 reads during a short cut, 99 fit into ``held_bytes``. After a long cut, none is left."""
+    net, leader, client = _start()
+    options = net.nodes[leader].broker.options
+    options.flow = replace(options.flow, held_bytes=100 << 10)
+    net.loses = lambda _source, _target, message: isinstance(message, ReplicaNote)
+    inboxes = [_ask(client) for _ in range(200)]
+    net.run(cut)
+    net.loses = lambda *_: False
+    net.run(SECOND)
+    assert sum([client.answer(each) is not None for each in inboxes]) == answered

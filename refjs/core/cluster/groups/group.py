@@ -85,8 +85,7 @@ class Group:
     def __init__(  # noqa: PLR0915 - one per attribute
         self, name: str, raft: Raft, all_touched: list[Group], sizes: Sizes, flow: FlowLimits
     ) -> None:
-        self.name = name
-        self.raft = raft
+        self.name, self.raft = name, raft
         self.catch_up = CatchUp(raft.state)
         self.timer = Timer(self._on_raft_timer)
         self.touched = False
@@ -143,8 +142,7 @@ class Group:
         """Whether the stream is busy with a long job, so that its state may be behind Raft's applied index."""
         self.was_leading = False
         """Whether this server could act as leader when the group was last processed."""
-        self.lease: ReadLease | None = None
-        """The lease for reads. The meta group has none, and neither has a stream of an imitated release."""
+        self.lease: ReadLease | None = None  # The meta group has none, and neither has an imitated release.
         self.work = ReplicaWork(sizes, flow)
         self._all_touched = all_touched
 
@@ -494,9 +492,9 @@ class GroupLog[E](Log[E]):
     def may_read(self, now: Nanos) -> bool:
         return self._group.lease is None or self._group.lease.may_read(now)
 
-    def defer_read(self, retry: Callable[[], None], now: Nanos) -> None:
+    def defer_read(self, retry: Callable[[], None], now: Nanos, most: int) -> None:
         assert self._group.lease is not None, "only a lease makes a read wait"
-        self._group.lease.defer_read(retry, now)
+        self._group.lease.defer_read(retry, now, most)
 
     def count_deferred_reads(self) -> int:
         return 0 if self._group.lease is None else self._group.lease.count_deferred_reads()

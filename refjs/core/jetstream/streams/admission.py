@@ -99,8 +99,12 @@ def check_file_message_size(storage: StorageKind, message: Publish) -> ApiError 
     return table.STREAM_STORE_FAILED.filled("message too large") if size > _FILE_RECORD_MAX else None
 
 
-def check_fits_stream(engine: Engine, config: StreamConfig, message: Publish) -> ApiError | None:
+def check_fits_stream(engine: Engine, replica: Replica, config: StreamConfig, message: Publish) -> ApiError | None:
     """Return an error if ``discard: old`` would remove every other message, and then ``message`` (STR-SEQ-003)."""
+    if config.max_bytes <= 0 or not replica.would_retain_subject(message.subject):
+        return None
+    if config.allow_msg_counter:
+        message = replica.stream.with_counter_total(message)
     is_larger = 0 < config.max_bytes < stored_size(config.storage, message.subject, message.header_size, message.body)
     is_refused = is_larger and config.discard is Discard.OLD and engine.profile.corrects_faults
     return table.STREAM_MESSAGE_EXCEEDS_MAXIMUM if is_refused else None

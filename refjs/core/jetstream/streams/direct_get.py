@@ -92,7 +92,8 @@ class DirectGet:
         elif self._waiting.must_wait:
             self._waiting.add(partial(self._answer_request, reply, request))
         elif not self._host.may_read():
-            self._host.defer_read(partial(self._answer_request, reply, request))
+            size = sum([len(each) for each in (request.last_by_subj, request.next_by_subj, *request.multi_last)])
+            self._host.defer_read(partial(self._answer_request, reply, request), size)
         elif not self._engine.flow.has_room_for_reply(self._account, reply):
             self._send_status(reply, b"429 Too Many Requests")
         elif is_multiple or request.next_by_subj or has_wildcards(last_of):

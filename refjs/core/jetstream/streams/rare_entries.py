@@ -8,8 +8,9 @@ from typing import assert_never
 from refjs.core.account.account import Account
 from refjs.core.consumer.consumer import Consumer
 from refjs.core.jetstream.consumers.consumer_host import ConsumerHost
+from refjs.core.jetstream.consumers.leadership import Leadership
 from refjs.core.jetstream.streams.expiry_timer import ExpiryTimer
-from refjs.core.jetstream.streams.group_restore import RestoringGroup
+from refjs.core.jetstream.streams.group_restore import GroupRestore, RestoringGroup
 from refjs.core.jetstream.streams.leader_advisories import LeaderAdvisories
 from refjs.core.jetstream.streams.scheduler import Scheduler
 from refjs.core.jetstream.streams.stream_reports import publish_terminated
@@ -45,18 +46,20 @@ from refjs.core.stream.entries import (
     TrimPerSubject,
     TrimRange,
 )
+from refjs.core.types.records import GroupInfo
 from refjs.core.types.steps import Steps, split_into_chunks
-from refjs.core.types.units import Seq
+from refjs.core.types.units import Nanos, Seq
 
 
 class ServedStream(RestoringGroup):
-    """What the follow-up of a rare entry needs from the stream's host."""
+    """The part of a stream's host that no publish passes through, and what the follow-up of a rare entry needs."""
 
     account: Account
     consumers: dict[str, ConsumerHost]
     expiry: ExpiryTimer
     scheduler: Scheduler
     mapping: SubjectMapping | None
+    restoring: GroupRestore | None
 
     @abstractmethod
     def follow_up_entry(self, index: int, entry: GroupEntry, before: Seq, outcome: GroupOutcome) -> None:
@@ -71,12 +74,44 @@ class ServedStream(RestoringGroup):
         """Update subscriptions, sources and the expiry timer after a message removal or a configuration change."""
 
     @abstractmethod
+    def take_timestamps(self, count: int) -> Nanos:
+        """Return the first of ``count`` timestamps after those of all stored and proposed messages (STR-SEQ-005)."""
+
+    def timestamp(self) -> Nanos:
+        """Return the current time, or a time just after the last entry if a previous leader's clock was ahead.
+
+        A stored message gets its final timestamp from ``take_timestamps``.
+        """
+        now, latest = self.engine.now, self.replica.stream.timestamp
+        return now if now + self.engine.message_clock.lead >= latest else latest + 1
+
+    def resume_after_unreadable_message(self) -> None:
+        """Continue the deliveries and schedules that waited for an unreadable message."""
+        for consumer in self.consumers.values():
+            consumer.wake()
+        if self.leading and self.restoring is None:
+            self.scheduler.stop_serving()
+            self.scheduler.start_serving(self.replica.stream)
+
     def start_serving_consumer(self, consumer: Consumer, *, takes_over: bool = False) -> None:
         """Start to serve a consumer, or apply its updated configuration."""
+        if consumer.name not in self.consumers:
+            self.consumers[consumer.name] = ConsumerHost(self.engine, self.account, self, consumer)
+        self.consumers[consumer.name].start_serving(takes_over=takes_over)
 
-    @abstractmethod
     def leader_advisory_publisher(self) -> LeaderAdvisories:
         """Return the publisher of leader advisories for this stream and its consumers."""
+        return LeaderAdvisories(self.engine, self.account, self.replica, self.assignment.group)
+
+    def cluster_info(self) -> GroupInfo | None:
+        """Return the stream's leader and replicas, or None on a standalone server (CLU-INF-001)."""
+        return self.engine.cluster_view.describe(self.assignment)
+
+    def _silence_consumers(self, reason: str) -> dict[str, ConsumerHost]:
+        """Make all consumers ignore their clients and timers, and return their hosts, which must be stopped."""
+        hosts, self.consumers = self.consumers, {}
+        self.leadership.end_reason, self.leadership = reason, Leadership()
+        return hosts
 
 
 def finish_entry(

@@ -2,23 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, final
 
 from refjs.core.account.account import Account
 from refjs.core.account.subscription import Subscription
+from refjs.core.api_json import answers
 from refjs.core.consumer.consumer import Applied, Consumer
 from refjs.core.engine.engine import Engine
 from refjs.core.engine.logs import build_unreadable_log
 from refjs.core.engine.observer import start_entry_and_notify
 from refjs.core.engine.request_info import FAST_BATCH, original_reply
+from refjs.core.engine.router import Router
 from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
 from refjs.core.jetstream.account_quota import AccountQuota
 from refjs.core.jetstream.consumers.acks import Answer
 from refjs.core.jetstream.consumers.advisories import Advisories
-from refjs.core.jetstream.consumers.consumer_host import ConsumerHost, PendingChanges
+from refjs.core.jetstream.consumers.consumer_host import PendingChanges
 from refjs.core.jetstream.consumers.leadership import Leadership
 from refjs.core.jetstream.streams import atomic_batches
 from refjs.core.jetstream.streams.admission import (
@@ -41,14 +43,12 @@ from refjs.core.jetstream.streams.checkpoint_timer import CheckpointTimer
 from refjs.core.jetstream.streams.consumer_stops import stop_consumers, stop_deleted_consumers
 from refjs.core.jetstream.streams.counter_totals import check_total_readable, remove_total_if_lost
 from refjs.core.jetstream.streams.direct_get import DirectGet, direct_get_subscriptions
-from refjs.core.jetstream.streams.entry_stamps import EntryStamps
+from refjs.core.jetstream.streams.entry_stamps import stamp_entry
 from refjs.core.jetstream.streams.expiring_entries import make_adopt_entry
 from refjs.core.jetstream.streams.expiry_timer import ExpiryTimer
 from refjs.core.jetstream.streams.fast_batches import FastBatches
 from refjs.core.jetstream.streams.group_restore import GroupRestore, begin_restore
-from refjs.core.jetstream.streams.leader_advisories import LeaderAdvisories
 from refjs.core.jetstream.streams.pending_answers import PendingAnswers
-from refjs.core.jetstream.streams.publishers import PubAcks, PublishBuffer
 from refjs.core.jetstream.streams.rare_entries import ServedStream, finish_entry, follow_up_rare_entry
 from refjs.core.jetstream.streams.removals import delete_consumer, finish_begun_removals, remove_unmatched_messages
 from refjs.core.jetstream.streams.rollup_purges import RollupPurges
@@ -56,7 +56,7 @@ from refjs.core.jetstream.streams.schedule_endings import raise_rules_if_ends_sc
 from refjs.core.jetstream.streams.scheduler import Scheduler
 from refjs.core.jetstream.streams.sources import Sources
 from refjs.core.jetstream.streams.stream_pause import StreamPause
-from refjs.core.jetstream.streams.stream_reports import build_stream_info, publish_terminated
+from refjs.core.jetstream.streams.stream_reports import build_stream_info, encode_unstored_ack, publish_terminated
 from refjs.core.jetstream.streams.subject_mapping import make_subject_mapping
 from refjs.core.jetstream.waiting_requests import WaitingRequests
 from refjs.core.replica.entries import (
@@ -77,7 +77,7 @@ from refjs.core.replica.outcomes import (
     list_rollup_purges,
 )
 from refjs.core.replica.replica import Replica
-from refjs.core.stream import copying
+from refjs.core.stream import copying, counter
 from refjs.core.stream.copied import Copied
 from refjs.core.stream.entries import (
     Configure,
@@ -92,7 +92,7 @@ from refjs.core.types.config import Retention, StreamConfig
 from refjs.core.types.log_line import Level
 from refjs.core.types.message import LostMessage, Message
 from refjs.core.types.plain import decode_stream_config
-from refjs.core.types.records import GroupInfo, StreamInfo
+from refjs.core.types.records import StreamInfo
 from refjs.core.types.steps import Steps, finish
 from refjs.core.types.units import Nanos, Seq, Subject
 from refjs.core.wire import headers
@@ -102,6 +102,7 @@ _PLAIN_MAX: Final = 31 << 20
 _STORED_EXTRA_MAX: Final = 30
 """The most that a message without headers takes in a store, in addition to its subject and its body."""
 _CONSUMER_START_WORK: Final = 4
+type _Propose = "Callable[[Publish | Publishes, list[Subject]], None]"
 
 
 @final
@@ -110,7 +111,7 @@ class StreamHost(ServedStream):
 
     __slots__ = (
         "_acks", "_answers", "_background", "_batch_acks", "_batches", "_buffer", "_checkpoints", "_forgotten",
-        "_limiting", "_listening_to", "_pending_answers", "_rollups", "_sources", "_stamps", "_subscriptions",
+        "_last_timestamp", "_limiting", "_listening_to", "_pending_answers", "_rollups", "_sources", "_subscriptions",
         "_was_open", "account", "advisories", "assignment", "consumers", "engine", "expiry", "fast_batches",
         "leadership", "leading", "log", "mapping", "name", "pause", "pending_changes", "quota", "replica", "restoring",
         "scheduler", "waiting",
@@ -136,7 +137,7 @@ class StreamHost(ServedStream):
             engine, self.propose, self.timestamp, self.transformed_subject, self.remove_unreadable_message, self.waiting
         )
         self._rollups = RollupPurges(self)
-        self._stamps = EntryStamps(engine)
+        self._last_timestamp: Nanos = 0
         self._limiting = config
         """The latest configuration in the metadata, whose ``max_bytes`` holds for new proposals."""
         self.expiry = ExpiryTimer(self)
@@ -219,7 +220,7 @@ class StreamHost(ServedStream):
 
     def apply_restore_part(self, part: GroupEntry) -> None:
         """Append and apply one entry of a restore, before the stream starts serving clients (STR-RST-003)."""
-        self._stamps.stamp_entry(self.replica.stream.store, part)
+        stamp_entry(self, part)
         self.log.propose(part)
         self.drain()
 
@@ -304,12 +305,6 @@ class StreamHost(ServedStream):
         self._sources.stop(for_good=True)
         self.remove_local_replica()
 
-    def _silence_consumers(self, reason: str) -> dict[str, ConsumerHost]:
-        """Make all consumers ignore their clients and timers, and return their hosts, which must be stopped."""
-        hosts, self.consumers = self.consumers, {}
-        self.leadership.end_reason, self.leadership = reason, Leadership()
-        return hosts
-
     def remove_local_replica(self) -> None:
         """Stop serving the stream and remove the local replica, for example after the stream has moved."""
         self.stop_serving()
@@ -328,11 +323,6 @@ class StreamHost(ServedStream):
         self._subscriptions += self._sources.mirror_direct_subscriptions(config, direct.receive)
         self.account.add_subscriptions(self._subscriptions)
 
-    def start_serving_consumer(self, consumer: Consumer, *, takes_over: bool = False) -> None:
-        if consumer.name not in self.consumers:
-            self.consumers[consumer.name] = ConsumerHost(self.engine, self.account, self, consumer)
-        self.consumers[consumer.name].start_serving(takes_over=takes_over)
-
     def apply_assignment(self, assignment: AssignStream, reply: Subject, kind: str) -> None:
         """Handle a new assignment, which results from a stream update or a repeated create request (STR-CRT-003)."""
         self.assignment, self._limiting = assignment, decode_stream_config(assignment.config)
@@ -350,13 +340,11 @@ class StreamHost(ServedStream):
 
     # -- proposing ----------------------------------------------------------------------------------------------
 
-    def timestamp(self) -> Nanos:
-        """Return the current time, or a time just after the last entry if a previous leader's clock was ahead.
-
-        A stored message gets its final timestamp from ``EntryStamps``.
-        """
-        now, latest = self.engine.now, self.replica.stream.timestamp
-        return now if now + self.engine.message_clock.lead >= latest else latest + 1
+    def take_timestamps(self, count: int) -> Nanos:
+        latest = max(self._last_timestamp, self.replica.stream.store.last_ts or 0)
+        first = max(self.engine.message_clock.take_timestamps(self.engine.now, count), latest + 1)
+        self._last_timestamp = first + count - 1
+        return first
 
     def receive(self, message: Message) -> bool:
         """Store a published message, batching consecutive plain messages into one log entry (STR-PUB-001)."""
@@ -403,7 +391,9 @@ class StreamHost(ServedStream):
         if self.pause.defers:
             self.pause.defer(partial(self._buffer.propose_rows, messages, publishers))
             return
-        self._stamps.stamp_messages(self.replica.stream.store, messages)
+        timestamp = self.take_timestamps(len(messages))
+        for message in messages:
+            message.timestamp, timestamp = timestamp, timestamp + 1
         index = self.log.propose(entry)
         if index == 0:
             return
@@ -437,7 +427,9 @@ class StreamHost(ServedStream):
             raise_rules_if_ends_schedule(self.engine, message)
         if needs_care:
             name_dialect(self.engine, message)
-        refused = check_file_message_size(config.storage, message) or self._check_fits_stream(message)
+        refused = check_file_message_size(config.storage, message) or check_fits_stream(
+            self.engine, self.replica, self._limiting, message
+        )
         is_atomic = needs_care and bool(headers.get(published.headers(), atomic_batches.ID))
         if refused is None and config.allow_msg_counter:
             refused = check_total_readable(self.engine, self.replica.stream, subject)
@@ -457,13 +449,6 @@ class StreamHost(ServedStream):
         else:
             self._propose_messages(message, [reply])
 
-    def _check_fits_stream(self, message: Publish) -> ApiError | None:
-        stream = self.replica.stream
-        if self._limiting.max_bytes <= 0 or not self.replica.would_retain_subject(message.subject):
-            return None
-        stored = stream.with_counter_total(message) if stream.config.allow_msg_counter else message
-        return check_fits_stream(self.engine, self._limiting, stored)
-
     def _refuse_publish(self, reply: Subject, error: ApiError) -> None:
         if reply and not self.replica.stream.config.no_ack:
             self._acks.send_error(reply, error)
@@ -478,7 +463,7 @@ class StreamHost(ServedStream):
         stream = self.replica.stream
         is_due = self.quota.is_watched and self.quota.count_bytes_and_precheck(len(message.body))
         over = is_due and self._check_storage_limits([message])
-        over = over or self._check_fits_stream(message)
+        over = over or check_fits_stream(self.engine, self.replica, self._limiting, message)
         return over or copying.check_can_store_copy(stream, message, mirrored=stream.config.mirror is not None)
 
     def propose(self, entry: GroupEntry, answer: Answer | None = None) -> None:
@@ -492,7 +477,7 @@ class StreamHost(ServedStream):
         if self.pause.defers:
             self.pause.defer(partial(self._propose_entry, entry, answer, pauses=pauses))
             return
-        stores_markers = self._stamps.stamp_entry(self.replica.stream.store, entry)
+        stores_markers = stamp_entry(self, entry)
         index = self.log.propose(entry)
         if index == 0:
             return
@@ -514,14 +499,6 @@ class StreamHost(ServedStream):
             self.engine.log(Level.ERROR, f"JetStream stream '{self.account.name} > {self.name}': {loss}")
             self.propose(MessageLost(loss.seq, self.timestamp(), rules=self.engine.cluster_view.rules))
 
-    def resume_after_unreadable_message(self) -> None:
-        """Continue the deliveries and schedules that waited for an unreadable message."""
-        for consumer in self.consumers.values():
-            consumer.wake()
-        if self.leading and self.restoring is None:
-            self.scheduler.stop_serving()
-            self.scheduler.start_serving(self.replica.stream)
-
     # -- queries ------------------------------------------------------------------------------------------------
 
     def info(self) -> StreamInfo:
@@ -535,13 +512,6 @@ class StreamHost(ServedStream):
         info = build_stream_info(self.engine, self.replica, self.assignment, is_leader=self.leading)
         self._sources.add_status_to_info(info)
         return info
-
-    def cluster_info(self) -> GroupInfo | None:
-        """Return the stream's leader and replicas, or None on a standalone server (CLU-INF-001)."""
-        return self.engine.cluster_view.describe(self.assignment)
-
-    def leader_advisory_publisher(self) -> LeaderAdvisories:
-        return LeaderAdvisories(self.engine, self.account, self.replica, self.assignment.group)
 
     # -- applying -----------------------------------------------------------------------------------------------
 
@@ -728,3 +698,97 @@ class StreamHost(ServedStream):
             if not self._listening_to.allow_batched:
                 self.fast_batches.close()
         self.expiry.schedule_next_expiry()
+
+
+@final
+class PublishBuffer:
+    """The messages that a stream received in the current event loop turn and has not proposed to its log yet."""
+
+    def __init__(self, router: Router, propose: _Propose, row_ends: Callable[[list[Publish]], list[int]]) -> None:
+        """``row_ends`` splits the buffered messages into log entries, and returns the end position of each entry."""
+        self._row_ends = row_ends
+        self._router = router
+        self._propose = propose
+        self._messages: list[Publish] = []
+        self._publishers: list[Subject] = []
+        """The reply subject of each buffered message."""
+
+    def add(self, message: Publish, publisher: Subject) -> None:
+        """Buffer a message so that it is proposed together with the messages that immediately follow it."""
+        if not self._messages:
+            self._router.defer_proposal(self._propose_buffered_messages)
+        self._messages.append(message)
+        self._publishers.append(publisher)
+
+    def forget(self) -> None:
+        """Discard the buffered messages, for example because this server is no longer the leader."""
+        self._messages, self._publishers = [], []
+
+    def _propose_buffered_messages(self) -> None:
+        messages, publishers = self._messages, self._publishers
+        self._messages, self._publishers = [], []
+        self.propose_rows(messages, publishers)
+
+    def propose_rows(self, messages: list[Publish], publishers: list[Subject]) -> None:
+        """Propose ``messages`` in as few entries as the log allows."""
+        if len(messages) == 1:
+            self._propose(messages[0], publishers)
+        elif messages:
+            begin = 0
+            for end in self._row_ends(messages):
+                row = messages[begin:end]
+                self._propose(row[0] if len(row) == 1 else Publishes(row), publishers[begin:end])
+                begin = end
+
+
+@final
+class PubAcks:
+    """Sends the publish acks for one stream."""
+
+    def __init__(self, engine: Engine, account: Account, name: str) -> None:
+        self._router = engine.router
+        self._account = account
+        self._name = name
+        self.prefix = answers.pub_ack_prefix(name, engine.options.domain)
+        self._awaited: dict[int, list[Subject]] = {}
+
+    def expect(self, index: int, replies: list[Subject]) -> None:
+        """Record the reply subject (possibly empty) of each message in the log entry at ``index``."""
+        self._awaited[index] = replies
+
+    def forget(self) -> None:
+        """Discard all pending publish acks, because another server is now the leader."""
+        self._awaited.clear()
+
+    def pop_reply_subjects(self, index: int) -> list[Subject] | None:
+        """Remove and return the reply subjects for the log entry at ``index``, or return None if there are none."""
+        publishers = self._awaited.get(index)
+        if publishers is not None:
+            del self._awaited[index]
+        return publishers
+
+    def send_acks_after_stepdown(self, index: int, outcome: GroupOutcome, *, is_counter: bool) -> None:
+        """Send any pending publish acks for the log entry at ``index`` after this replica has lost leadership."""
+        if not self._awaited:
+            return
+        outcomes = outcome.outcomes if isinstance(outcome, PublishOutcomes) else [outcome]
+        for reply, each in zip(self.pop_reply_subjects(index) or (), outcomes, strict=False):
+            if reply:
+                self.send(reply, each, is_counter=is_counter)
+
+    def send(self, reply: Subject, outcome: GroupOutcome, *, is_counter: bool) -> None:
+        """Send an ack or an error to one publisher."""
+        if isinstance(outcome, Stored):
+            message = outcome.message
+            total = b',"val":"%b"' % (counter.value_from_message(message) or b"") if is_counter else b""
+            self.send_raw(reply, b"%b%d%b}" % (self.prefix, message.seq, total))
+        elif body := encode_unstored_ack(self._name, self.prefix, outcome):
+            self.send_raw(reply, body)
+
+    def send_error(self, reply: Subject, error: ApiError) -> None:
+        """Send a publisher the error that explains why its message was not stored."""
+        self.send_raw(reply, answers.encode_pub_ack_error(self._name, error))
+
+    def send_raw(self, reply: Subject, body: bytes) -> None:
+        """Send ``body`` to a publisher."""
+        self._router.queue_server_message(self._account, Message(reply, b"", 0, body), self._name)

@@ -58,9 +58,10 @@ class PausedStream(StreamGroup):
         engine = self.engine
         return not self.leading or engine.cluster_view.rules < RULES_12 or self.log.may_read(engine.now)
 
-    def defer_read(self, retry: Callable[[], None]) -> None:
+    def defer_read(self, retry: Callable[[], None], size: int) -> None:
         """Call ``retry`` once a get may be answered. The waiting gets are answered together, so they are a backlog."""
-        self.log.defer_read(retry, self.engine.now)
+        most = self.engine.options.flow.held_bytes // (size + REQUEST_OVERHEAD)  # A route cannot be paused.
+        self.log.defer_read(retry, self.engine.now, max(most, 1))
         if self._awaits_many_replies():
             self.engine.flow.hold_input(self._awaits_many_replies)
 
