@@ -129,7 +129,6 @@ class Member(Machine[MemberEvent]):
         options, cluster = self.configuration.build_broker_options(configured), build_cluster_options(configured, me)
         self._cluster.adjust_raft_options(cluster)
         profile.adjust_options(cluster)
-        options.imports_each_hub_copy = profile.imports_each_hub_copy
         options.resumes_copying_slowly = profile.resumes_copying_slowly
         self._audit_in = _LOOKS if self.server.disk.list("") else 0
         if me in self._cluster.names:

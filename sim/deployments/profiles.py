@@ -91,8 +91,6 @@ class Profile:
     """Whether a silent peer keeps its route and its subscriptions for 60 to 90 s (NRG D15)."""
     has_consumer_groups: bool = False
     """Whether each replicated consumer has a leader of its own (NRG D12, ``sim.deployments.consumer_leaders``)."""
-    imports_each_hub_copy: bool = False
-    """Whether every server of a leaf cluster imports or maps a hub's message (LEAF-CLU-001)."""
     resumes_copying_slowly: bool = False
     """Whether a mirror or source needs 10 s to a few minutes to replace a lost consumer (NRG D17)."""
     opens_streams_at_start: bool = False
@@ -183,7 +181,6 @@ def build_profile(release: str) -> Profile:
         trusts_open_routes=True,
         has_consumer_groups=True,
         resumes_copying_slowly=True,
-        imports_each_hub_copy=True,
         opens_streams_at_start=True,
         without=(
             Guarantee.DURABLE_MEMORY,

@@ -98,7 +98,5 @@ class BrokerOptions:
     """How much work one turn may do before the other clients are served (docs/decisions/0030)."""
     sizes: Sizes = field(default_factory=Sizes)
     """The sizes of pages, caches, segments and steps. Only tests change them."""
-    imports_each_hub_copy: bool = False
-    """Whether every server of a leaf cluster imports or maps a hub's message. Only an imitated release sets this."""
     resumes_copying_slowly: bool = False
     """Whether a mirror or source recovers with the timeouts of nats-server. Only an imitated release sets this."""

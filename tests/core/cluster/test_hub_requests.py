@@ -18,6 +18,7 @@ from refjs.core.account.config import (
 )
 from refjs.core.cluster.routes.events import PeerFound
 from refjs.core.types.capability import REQUIRED_CAPABILITIES
+from refjs.core.types.profile import profile
 from refjs.core.types.units import MILLISECOND, ServerId
 from tests.support.cluster_net import ClusterNet
 from tests.support.scripted_links import ScriptedLink, hub_of
@@ -52,8 +53,8 @@ class _Hub:
                 link.send(b"LMSG %b reply 1" % subject, b"x")
 
 
-def _start_leaf_cluster() -> ClusterNet:
-    net = ClusterNet(security=SecurityConfig((_IMPORTER, _EXPORTER)))
+def _start_leaf_cluster(**options: object) -> ClusterNet:
+    net = ClusterNet(security=SecurityConfig((_IMPORTER, _EXPORTER)), broker_options=options)
     net.run(5 * MILLISECOND)
     return net
 
@@ -107,12 +108,9 @@ def test_subscribers_in_the_importing_account_still_get_their_own_copies() -> No
 @pytest.mark.parametrize("reason", ["older server", "imitation"])
 def test_each_server_imports_its_own_copy_if_its_peers_do(reason: str) -> None:
     """A server of 0.6.0 imports every copy, so it must not get a second one over a route. So does nats-server."""
-    net = _start_leaf_cluster()
-    for name, node in net.nodes.items():
-        if reason == "imitation":
-            node.broker.options.imports_each_hub_copy = True
-        else:
-            net.step(name, PeerFound(ServerId("n2" if name == "n3" else "n3"), REQUIRED_CAPABILITIES))
+    net = _start_leaf_cluster(profile=profile("2.15.4")) if reason == "imitation" else _start_leaf_cluster()
+    for name in net.names if reason == "older server" else ():
+        net.step(name, PeerFound(ServerId("n2" if name == "n3" else "n3"), REQUIRED_CAPABILITIES))
     hub, members = _Hub(net, "A"), [net.connect(name, "b") for name in net.names]
     for member in members:
         member.sub("help", "q")

@@ -82,7 +82,7 @@ class LeafLink(AccountLink):
         self._account = connection.account
         self._cluster_queue = b""
         """The queue group in which the servers of this leaf cluster advertise imports and mappings, if there is one."""
-        if self.to_hub and not (engine.cluster_view.is_standalone or engine.options.imports_each_hub_copy):
+        if self.to_hub and engine.profile.corrects_faults and not engine.cluster_view.is_standalone:
             names = f"$LEAF.{engine.options.cluster_name}.{self._account.name}.{neighbour.account}"
             self._cluster_queue = "_".join(names.split()).encode(errors="replace")
         self._services = (loop_detection.PREFIX, *services)
