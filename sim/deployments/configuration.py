@@ -43,6 +43,8 @@ class Configuration:
         self.release = setup.release
         self.has_api_of_release = False
         """Whether the server lacks the features of newer releases. The plans of most scenarios need all features."""
+        self.plays_traces = False
+        """Whether a client expects the results of nats-server, including those that refjs corrects."""
         self.defers_fsync = False
         self.server = ServerSettings()
         self.keys = Keys()
@@ -91,6 +93,8 @@ class Configuration:
             options.leaf = LeafOptions(port=PORT)
         # The API level decides whether a mirror or source can copy from a work queue without losses (CON-SRC-001).
         options.profile = replace(options.profile, api_level=build_api_profile(self.release).api_level)
+        if self.plays_traces:
+            options.profile = replace(options.profile, corrects_faults=False)
         if self.trace_settings is not None:
             options.security, options.bounds = self.trace_settings.security, self.trace_settings.bounds
         return options

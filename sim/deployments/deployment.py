@@ -192,6 +192,7 @@ class Served(ABC):
         self._backends = {name: [name] for name in setup.server_names}
         """The servers behind each address that clients connect to, in round-robin order."""
         self.has_exact_clocks = setup.exact_clocks or self.is_standalone
+        self.plays_traces = any(isinstance(action, Play) for action in actions)
         self.serves_only_traces = all(isinstance(action, Play) for action in actions)
 
     @property

@@ -295,6 +295,7 @@ class JetStreamCluster(Served):
         port = self._route_ports[name] = RoutePort(server, self._network, self._route_ports)
         port.capture = self.history.capture
         member = Member(world, self, port, Configuration(self._setup))
+        member.configuration.plays_traces = self.plays_traces
         server.install(member)
         if name not in self._setup.names_without_jetstream:
             self.consumer_leaders.servers[name] = member

@@ -217,6 +217,7 @@ class StandaloneServer(Served):
         if setup.sync_interval:
             sync_always = setup.sync_interval_ns == 0
         self._machine = _Machine(self._server, rng, self.auditor, setup, sync_always=sync_always)
+        self._machine.configuration.plays_traces = self.plays_traces
         self._server.install(self._machine)
         self._server.disk.adopt(self._machine.profiles[name].disk_behaviour)
 

@@ -67,6 +67,7 @@ _VIOLATORS: Final = "change to limits violates consumers: "
 _COPY_CONSUMER: Final = re.compile(r"\b(JS_MIRROR|JS_SRC)_[\w-]+")
 """The name of the consumer of a mirror or source. The part after the prefix is random (CON-SRC-002)."""
 _TIME: Final = re.compile(r"20\d\d-[01]\d-[0-3]\dT[0-2]\d:[0-5]\d:[0-5]\d(?:\.\d+)?Z")
+_NANOSECONDS: Final = re.compile(r"\.\d{7,9}Z")
 _WITH_COUNTS: Final = ("408 Request Timeout", "409 Message Size", "409 Batch Completed", "423 Nats-Wrong")
 """The statuses that report the unused part of a pull request (CON-PUL-004)."""
 
@@ -251,6 +252,8 @@ class Comparison:
         for messages in self._playback.play_next(separately=is_racy):
             self._account.advance_to(self._playback.acted)
             if messages:
+                names_exact_time = "{time " in repr(step) and _NANOSECONDS.search(repr(messages))
+                require(not names_exact_time, "the timestamp of a message that is not the first of its step")
                 self._apply(step, messages)
             elif self._change_interest(step):
                 self._judged.append(step)

@@ -1,6 +1,6 @@
 """Plays new random traces on a release of refjs, and compares each store before and after an upgrade to this version.
 
-The first failure of each kind is shrunk and saved. The command exits with 1 if a trace failed, and with 3 if the
+The first failure of each kind is shrunk and saved. The command exits with 1 if a trace failed, and with 6 if the
 release could not play any trace.
 """
 
@@ -13,10 +13,10 @@ from collections import Counter
 from pathlib import Path
 
 from refjs.conform.traces.trace import encode
+from refjs.support.exit_codes import Exit
 from tests.release.upgrades.generator import generate_trace
 from tests.release.upgrades.judge import DEPLOYMENTS, make_judge
 from tests.release.upgrades.versions import run_release
-from tests.search.exit_codes import Exit
 from tests.search.in_process import decide, shrunk
 from tests.support.released_refjs import COMMITS, PREVIOUS
 
@@ -48,7 +48,7 @@ def main() -> Exit:
                 print(f"{path}: {decide(judge, small, number).failure}", flush=True)
             failures[verdict.kind] += bool(verdict.failure)
     print(f"{args.release}, {args.deployment}, seed {args.seed}: {judged} traces judged, {failures.total()} failed.")
-    return Exit.FAILED if failures.total() else Exit.PASSED if judged else Exit.INCOMPLETE
+    return Exit.FAILED if failures.total() else Exit.PASSED if judged else Exit.INCONCLUSIVE
 
 
 if __name__ == "__main__":

@@ -21,6 +21,7 @@ Contents = dict[str, Json]
 _SEQS_MAX: Final = 2_000
 """A mirror or a restore can leave a gap of any size, so only this many sequences are read from each end."""
 _CONSUMER_STATE: Final = ("created", "config", "delivered", "ack_floor", "num_ack_pending", "num_redelivered")
+_PROBE_SIZE_MAX: Final = 160
 
 
 class _Client:
@@ -94,6 +95,8 @@ def _probe_msg_ids(client: _Client, config: Json, msg_ids: Collection[str]) -> J
     """Publish each ID with a condition that fails. The response names the original message or the last ID."""
     if not config.get("subjects") or config.get("no_ack"):
         return {}
+    if 0 < config["max_bytes"] < _PROBE_SIZE_MAX and config["discard"] == "old":
+        return {}  # Since 0.7.0, a message that is too large for the stream is refused before its ID is looked at.
     subject = ".".join("x" if token in "*>" else token for token in config["subjects"][0].split("."))
     condition, ids = (b"Nats-Expected-Last-Msg-Id", b"never used"), ["unused", *sorted(msg_ids)]
     requests = [(subject, headers.build(b"", [(b"Nats-Msg-Id", each.encode()), condition]), b"") for each in ids]
