@@ -726,8 +726,8 @@
 - name: timestamps follow the leader's clock
   story: Timestamps decrease after a leader with a fast clock fails.
   module: refjs.core.jetstream.streams.stream_host
-  function: StreamHost.timestamp
-  insert: return self.engine.now
+  function: StreamHost.take_timestamps
+  insert: return self.engine.message_clock.take_timestamps(self.engine.now, count)
   killed_by: [P13]
   scenario: mixed_workload
   trigger: clocks_ahead

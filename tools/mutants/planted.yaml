@@ -130,5 +130,5 @@
   story: A stream writes a delete marker when a message expires although its subject has a newer message.
   module: refjs.core.stream.stream
   function: Stream._mark
-  sound: gone.subject in self.store.subjects or gone.find_loss()
+  sound: gone.subject not in self.store.subjects and gone.find_loss()
   faulty: gone.find_loss()
