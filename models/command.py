@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import os
 import re
 import sys
 import time
@@ -40,6 +39,7 @@ from refjs.models.raft_small import RaftModel, Scope
 from refjs.models.saved_layers import SavedLayers
 from refjs.models.specification import spin_report
 from refjs.support import vocabulary
+from refjs.support.cache_folder import find_cache_folder
 from refjs.support.exit_codes import Exit
 from refjs.support.help_text import SubParsers, add_command
 from refjs.support.internal_error import InternalError
@@ -328,8 +328,7 @@ def _format_property_legend() -> str:
 
 def _default_checkpoint_dir() -> Path:
     """Return the default folder for checkpoints."""
-    cache = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")  # noqa: PTH111 (works without a home)
-    return Path(cache) / "refjs" / "models"
+    return find_cache_folder() / "models"
 
 
 def _scope_file_name(scope: EveryScope) -> str:

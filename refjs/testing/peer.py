@@ -26,6 +26,7 @@ from refjs.core.types.profile import DEFAULT
 from refjs.core.types.units import SECOND
 from refjs.server.commands.drop_in import is_refjs_drop_in_script
 from refjs.server.hosts import HOST_VARIABLE
+from refjs.support.cache_folder import find_cache_folder
 from refjs.support.durations import Duration, nanoseconds
 from refjs.support.processes import supervisor
 
@@ -43,8 +44,7 @@ class ServerNotReadyError(RuntimeError):
 
 def built_nats_server() -> Path:
     """Return the path in the user's cache directory where a nats-server built from source is kept."""
-    cache = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")  # noqa: PTH111 - works without a home directory
-    return Path(cache) / "refjs" / f"nats-server-{DEFAULT.release}"
+    return find_cache_folder() / f"nats-server-{DEFAULT.release}"
 
 
 def find_nats_server() -> Path | None:
