@@ -23,13 +23,13 @@ demo: $(DEMO) ## 1 min | show the server, the simulator and the conformance suit
 	@$(BIN)/refjs demo
 
 test: $(CURRENT) ## 3 min | run the fast tests and one complete run of each area; needs only Python and make
-	@$(TESTS) $(RERUNS) -m fast
+	@$(TESTS) $(RERUNS) $(if $(TIMES),--times=$(TIMES)) -m fast
 	@echo "These were the fast tests. make test-all also runs the rest."
 
-test-more: $(CURRENT) ## | run the tests that make test leaves out, including those that use nats-server or optional tools
-	@$(TESTS) $(RERUNS) --durations=20 -m "not fast and not slow and not interop"
+test-more: $(CURRENT) ## | run the tests on the compiled core, including the long ones and those that use nats-server; needs gcc
+	@$(BIN)/python -m tools.compile_core --test "not slow and not interop" $(RERUNS)
 
-test-all: $(CURRENT) ## | run the tests of both test and test-more; WRITE=1 updates tests/durations.txt
+test-all: $(CURRENT) ## | run the tests of test-more on the interpreted core; WRITE=1 updates tests/durations.txt
 	@$(TESTS) $(RERUNS) $(if $(WRITE),--write-durations) -m "not slow and not interop"
 
 quick: $(CURRENT) ## | run only the tests that need no processes or sockets
@@ -55,7 +55,7 @@ imports: $(CURRENT) ## 1 s | check that packages import only from lower layers
 	@NO_COLOR=1 $(BIN)/lint-imports --no-logo
 
 interop: $(CURRENT) ## | run the official clients and the `nats` command against refjs and nats-server
-	@$(BIN)/python -m pytest $(RERUNS) -m interop tests/interop tests/sim/pictures/test_report.py -rfERs
+	@$(BIN)/python -m pytest $(RERUNS) --times=build/times/interop.txt -m interop tests/interop tests/sim/pictures/test_report.py -rfERs
 
 matrix: $(CURRENT) ## | write build/matrix.md, which lists the tests that cover each rule
 	@$(BIN)/python -m tools.matrix
@@ -66,8 +66,8 @@ lists: $(CURRENT) ## | write the look-up pages in docs/lists from their sources
 matrix-check: $(CURRENT)
 	@$(BIN)/python -m tools.matrix --check
 
-compiled: $(CURRENT) ## 8 min | compile the core into build/compiled and run its tests there; WHEEL=FILE takes the core from a wheel, FAST=1 runs only the fast tests
-	@$(BIN)/python -m benchmarks.compile_core --test $(if $(FAST),--fast) $(if $(WHEEL),--wheel "$(WHEEL)")
+compiled: $(CURRENT) ## 5 min | copy the clone to build/compiled, and compile the core there unless it is cached
+	@$(BIN)/python -m tools.compile_core
 
 determinism: $(CURRENT) ## | check that 1,000 simulated runs do not depend on the hash seed
 	@$(BIN)/python -m pytest -v -rs -m slow tests/sim/test_determinism.py
@@ -97,7 +97,7 @@ bench: $(CURRENT) ## 20 min | time every feature beside nats-server, and print t
 
 nightly: $(CURRENT) ## | run all tests with many new random examples (many hours); PART=sim selects a named part or a path
 	@$(BIN)/python -m tools.nightly $(PART)
-	$(if $(PART),,@$(MAKE) compiled)
+	$(if $(PART),,@$(MAKE) notebooks readme-check test-more)
 
 search: $(CURRENT) ## | give new random traces to the reference, the simulator and the storage judges for ten minutes, and save failures in build/search
 	@$(BIN)/python -m tests.search $(SEARCH)

@@ -5,7 +5,7 @@ Environment variables:
 - ``CI``: a test that needs nats-server fails, instead of being skipped, if there is none.
 - ``HYPOTHESIS_PROFILE``: ``default`` or ``ci`` (the same examples in each run), ``quick`` (fewer examples),
   ``nightly`` (many new examples in each run) or ``mutants`` (like ``default``, but stops at the first failure).
-- ``REFJS_COMPILED``: the core must be the compiled one.  ``make compiled`` sets this.
+- ``REFJS_COMPILED``: the core must be the compiled one.  ``make test-more`` sets this.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ from hypothesis import HealthCheck, Phase, settings
 from hypothesis.internal.conjecture import providers
 from hypothesis.internal.entropy import deterministic_PRNG
 
-import refjs.core.types.units
 import refjs.support.terminal
 from refjs.conform.connections.tls_socket import TlsSocket
 from refjs.testing.peer import find_nats_server
 from tests import reruns, selection
+from tests.compiled_core import CORE_IS_COMPILED, skip_tests_that_patch_the_core
 from tests.released_server import build_nats_server, numbers_of, release_of
 from tests.support import missing_tools
 
@@ -56,8 +56,6 @@ PEERS_REQUIRED = bool(os.environ.get("CI"))
 TOOLS_REQUIRED = bool(os.environ.get("REFJS_REQUIRE_TOOLS"))
 NO_PEER = missing_tools.reason("nats-server")
 
-CORE_IS_COMPILED = not str(refjs.core.types.units.__file__).endswith(".py")
-
 
 def pytest_report_header() -> str:
     """Report which build of the core and which nats-server this run uses."""
@@ -65,7 +63,9 @@ def pytest_report_header() -> str:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add the option of ``make test-all WRITE=1``."""
+    """Add the options of ``make test-more`` and ``make test-all WRITE=1``."""
+    parser.addoption("--times", type=Path, metavar="FILE", help="write the seconds of every test, the slowest first")
+    parser.addoption("--list-skipped", type=Path, metavar="FILE", help="write the skipped tests that are not fast")
     parser.addoption("--write-durations", action="store_true", help="update tests/durations.txt from this run")
 
 
@@ -83,6 +83,10 @@ def pytest_configure(config: pytest.Config) -> None:
     ssl.SSLContext.sslsocket_class = TlsSocket  # The tests' own clients meet many resets.
     if os.environ.get("REFJS_COMPILED") and not CORE_IS_COMPILED:
         pytest.exit("REFJS_COMPILED is set, but the core found first on sys.path is not compiled", returncode=2)
+    if CORE_IS_COMPILED:
+        patch = pytest.MonkeyPatch()
+        config.add_cleanup(patch.undo)
+        skip_tests_that_patch_the_core(patch)
     gc.set_threshold(*_COLLECTIONS)
 
 
@@ -143,7 +147,13 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     if terminalreporter.config.getoption("--write-durations"):
         # The reports of a set-up or a teardown that passed are listed under the empty name.
         selection.write_durations([*terminalreporter.stats.get("passed", []), *terminalreporter.stats.get("", [])])
-    reasons = [str(report.longrepr) for report in terminalreporter.stats.get("skipped", [])]
+    if times := terminalreporter.config.getoption("--times"):
+        reports = [each for group in terminalreporter.stats.values() for each in group]
+        selection.write_times([each for each in reports if isinstance(each, pytest.TestReport)], times)
+    skipped = terminalreporter.stats.get("skipped", [])
+    if listing := terminalreporter.config.getoption("--list-skipped"):
+        listing.write_text("".join(f"{each.nodeid}\n" for each in skipped if "fast" not in each.keywords), "utf-8")
+    reasons = [str(report.longrepr) for report in skipped]
     if line := missing_tools.summary(reasons):
         terminalreporter.write_line(line)
 

@@ -66,6 +66,16 @@ def write_durations(reports: Iterable[pytest.TestReport], path: Path = FILE) -> 
     path.write_text(_HEADING + "".join(rows), encoding="utf-8")
 
 
+def write_times(reports: Iterable[pytest.TestReport], path: Path) -> None:
+    """Write the seconds of each test with its set-up and teardown, the slowest first."""
+    times = defaultdict[str, float](float)
+    for report in reports:
+        times[report.nodeid] += report.duration
+    path.parent.mkdir(parents=True, exist_ok=True)
+    rows = [f"{times[name]:.2f} {name}\n" for name in sorted(times, key=times.__getitem__, reverse=True)]
+    path.write_text("".join(rows), encoding="utf-8")
+
+
 def is_defined(function: str) -> bool:
     """Return whether the file of a listed function still has that name."""
     file, name, *_ = function.split("::")

@@ -17,7 +17,7 @@ from refjs.conform.traces.run import normalized_refjs_replies
 from refjs.conform.traces.stored import read_cases, read_corpus, read_named_cases, write_cases
 from refjs.conform.traces.trace import Request
 from refjs.core.types.profile import profile
-from tests.conftest import CORE_IS_COMPILED
+from tests.compiled_core import CORE_IS_COMPILED, needs_interpreted_core
 from tools.trace_corpus.__main__ import check_subjects, choose, explore, find_differing_on_nats_server
 from tools.trace_corpus.reach import Meter
 from tools.trace_corpus.variation import depends_on_timers, name_trace
@@ -90,7 +90,7 @@ def test_the_corpus_begins_with_the_traces_that_reach_the_most() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.skipif(CORE_IS_COMPILED, reason="The branches of a compiled core cannot be watched.")
+@needs_interpreted_core
 def test_renewal_keeps_new_pairs_and_drops_the_traces_on_which_the_peer_differs(tmp_path: Path) -> None:
     """A repeated trace adds nothing. The chosen traces survive their file, and are no longer than the drawn ones."""
     first, second = (name_trace(random_trace(2, number, CONSUMERS)) for number in range(2))

@@ -12,7 +12,7 @@ from sim.histories.records import AccountChangeSent, LoginTried
 from sim.plans.plan import Plan
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import Run, run
-from tests.conftest import CORE_IS_COMPILED
+from tests.compiled_core import needs_interpreted_core
 from tests.sim.test_raft_group import failed
 
 SCENARIO = SCENARIOS["operator_mode"]
@@ -38,7 +38,7 @@ def test_servers_catch_up_under_faults() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.skipif(CORE_IS_COMPILED, reason="compiled classes cannot be patched")
+@needs_interpreted_core
 @pytest.mark.parametrize(("owner", "method"), [(ClaimSync, "receive"), (ClaimLedger, "apply_remote_deletion")])
 def test_the_checker_detects_a_stale_server(monkeypatch: pytest.MonkeyPatch, owner: type, method: str) -> None:
     """If servers do not synchronize at all, or do not synchronize deletions, the restarted server admits a user."""

@@ -20,10 +20,9 @@ from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import Cluster, Run, run
 from sim.world.setup import Setup
 from sim.world.world import World
-from tests.conftest import CORE_IS_COMPILED
+from tests.compiled_core import needs_interpreted_core
 from tools.mutants.patch import Patch, apply_mutants, mutant_from_patch
 
-needs_patching = pytest.mark.skipif(CORE_IS_COMPILED, reason="compiled code cannot be patched")
 SERVERS = ("n1", "n2", "n3")
 MEMORY_STREAM = Plan(
     4_000,
@@ -44,7 +43,7 @@ def list_violated(outcome: Run) -> list[str]:
     return [each.property_id for each in outcome.result.verdicts if not each.ok]
 
 
-@needs_patching
+@needs_interpreted_core
 @pytest.mark.parametrize(
     ("fault", "routes_end", "earliest", "latest"),
     [
@@ -88,7 +87,7 @@ def test_restart_of_a_single_memory_replica_is_an_allowed_loss() -> None:
     assert run(SCENARIOS["fuzz"], 1, MEMORY_STREAM).result.kind is Kind.OK
 
 
-@needs_patching
+@needs_interpreted_core
 @pytest.mark.req("CLU-REC-012")
 def test_deleted_consumer_that_a_restart_brings_back_is_a_violation() -> None:
     """The disk shows it before the restart, and the list of consumers afterwards."""
@@ -101,7 +100,7 @@ def test_deleted_consumer_that_a_restart_brings_back_is_a_violation() -> None:
         assert {"R10", "M6"} <= set(list_violated(run(SCENARIOS["fuzz"], 1, MEMORY_STREAM)))
 
 
-@needs_patching
+@needs_interpreted_core
 @pytest.mark.req("CLU-PLC-002")
 def test_moved_replica_in_the_zone_of_another_is_a_violation() -> None:
     """Of the servers that a replica can move to, only one is in the zone that it leaves."""
@@ -128,7 +127,7 @@ def test_servers_enforce_the_drawn_terms_of_an_account() -> None:
     assert [each.came for each in audit_accounts()][:10] == [""] * 10
 
 
-@needs_patching
+@needs_interpreted_core
 @pytest.mark.long
 @pytest.mark.parametrize(
     "bug",
@@ -144,7 +143,7 @@ def test_terms_that_a_server_ignores_are_a_violation(bug: Patch) -> None:
         assert any(each.came for each in audit_accounts())
 
 
-@needs_patching
+@needs_interpreted_core
 @pytest.mark.req("STR-SCH-006")
 def test_schedule_that_never_fires_is_a_violation() -> None:
     """No entry is wrong, so only the timers at the end of the run show it."""

@@ -9,7 +9,7 @@ from unittest.mock import patch
 import pytest
 
 from refjs.core.cluster.disks import group_compaction
-from tests.conftest import CORE_IS_COMPILED
+from tests.compiled_core import CORE_IS_COMPILED
 
 
 @contextmanager

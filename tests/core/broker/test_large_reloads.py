@@ -24,7 +24,7 @@ from refjs.core.engine.events import LimitsChanged, SecurityChanged
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.types.units import MILLISECOND
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from tests.conftest import CORE_IS_COMPILED
+from tests.compiled_core import needs_interpreted_core
 from tests.support.call_counts import count_calls
 from tests.support.virtual_api import enter
 
@@ -38,7 +38,6 @@ _HUB: Final = AccountConfig(
 )
 _SUBS: Final = [f"SUB news.{number} {number}" for number in range(10)]
 _TENANTS: Final = 40
-_counts_calls = pytest.mark.skipif(CORE_IS_COMPILED, reason="calls inside of compiled code are not seen")
 
 
 def _tenant(number: int, permissions: Permissions | None = _RESPONDS) -> AccountConfig:
@@ -84,7 +83,7 @@ def _calls_of_one_change(count: int, changed: AccountConfig) -> int:
     ],
     ids=["user", "limit", "imports", "another account"],
 )
-@_counts_calls
+@needs_interpreted_core
 def test_unchanged_accounts_add_little_to_the_cost_of_a_reload(changed: AccountConfig) -> None:
     """An unchanged account, with its user, imports and client, adds only a few function calls to a reload."""
     few, many = _calls_of_one_change(10, changed), _calls_of_one_change(60, changed)
@@ -93,7 +92,7 @@ def test_unchanged_accounts_add_little_to_the_cost_of_a_reload(changed: AccountC
 
 
 @pytest.mark.req("CFG-RLD-002", "PRO-ACC-002")
-@_counts_calls
+@needs_interpreted_core
 def test_reload_of_chained_imports_is_linear_in_accounts() -> None:
     """If each account imports from the previous one and all exports change, the cost is linear in the accounts."""
 
@@ -112,7 +111,7 @@ def test_reload_of_chained_imports_is_linear_in_accounts() -> None:
 
 
 @pytest.mark.req("CFG-RLD-003")
-@_counts_calls
+@needs_interpreted_core
 def test_reload_with_unchanged_limits_visits_no_clients() -> None:
     """A reload that does not change the client limits does no work for each client."""
 

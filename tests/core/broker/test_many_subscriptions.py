@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from tests.conftest import CORE_IS_COMPILED
+from tests.compiled_core import needs_interpreted_core
 from tests.support.call_counts import count_calls
 
 _FEW, _MANY = 200, 2000
@@ -32,7 +32,7 @@ def _cost(pattern: bytes, number: int) -> tuple[float, float]:
     return begin / number, end / number
 
 
-@pytest.mark.skipif(CORE_IS_COMPILED, reason="calls inside of compiled code are not seen")
+@needs_interpreted_core
 @pytest.mark.parametrize("pattern", [b"N", b"orders.N.item", b"same", b"x.N.*", b"N.>", b"*.N"])
 def test_subscription_cost_does_not_grow_with_their_number(pattern: bytes) -> None:
     """The calls to add or remove a subscription are bounded, and grow by at most 5% with ten times as many."""

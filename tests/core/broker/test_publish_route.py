@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import pytest
-
-from tests.conftest import CORE_IS_COMPILED
+from tests.compiled_core import needs_interpreted_core
 from tests.support.publish_route import publish_alone, publish_to_three
 
-pytestmark = pytest.mark.skipif(CORE_IS_COMPILED, reason="calls inside of compiled code are not seen")
+pytestmark = needs_interpreted_core
 
 
 def test_publish_code_path_crosses_at_most_20_files() -> None:

@@ -18,7 +18,7 @@ from refjs.core.replica.metadata_entries import AssignStream, read_assignments
 from refjs.core.types.config import StreamConfig
 from refjs.core.types.plain import encode_config
 from refjs.core.types.units import SECOND
-from tests.conftest import CORE_IS_COMPILED
+from tests.compiled_core import needs_interpreted_core
 from tests.support.call_counts import count_calls
 from tests.support.cluster_net import LATENCY, Client, cluster
 
@@ -144,7 +144,7 @@ def _cost_asleep(number: int) -> float:
 
 
 @pytest.mark.req("CLU-MET-002", "CFG-JS-004")
-@pytest.mark.skipif(CORE_IS_COMPILED, reason="calls inside of compiled code are not seen")
+@needs_interpreted_core
 def test_assigning_an_unserved_stream_takes_constant_time() -> None:
     """Recording a stream of an account without JetStream costs no more with many streams than with few."""
     assert _cost_asleep(1000) < 2 * _cost_asleep(100)

@@ -9,7 +9,7 @@ import pytest
 from refjs.core.types.time_text import format_time
 from refjs.core.types.units import SECOND
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from tests.conftest import CORE_IS_COMPILED
+from tests.compiled_core import needs_interpreted_core
 from tests.support.call_counts import count_calls
 
 CONNECT = b'CONNECT {"verbose":false}\r\n'
@@ -214,7 +214,7 @@ def test_no_wait_pull_is_not_blocked_by_a_message_at_max_deliver(server: Virtual
     assert client.receive().startswith(b"MSG s 8 $JS.ACK.S.C.1.2.3.")
 
 
-@pytest.mark.skipif(CORE_IS_COMPILED, reason="calls inside of compiled code are not seen")
+@needs_interpreted_core
 def test_idle_pull_consumer_adds_little_work_to_a_publish(client: VirtualClient) -> None:
     """A publish makes a pull consumer look for messages only if a pull request is waiting."""
     alone = count_calls(lambda: client.send(b"PUB s 1\r\nx\r\n"))

@@ -14,7 +14,7 @@ from refjs.core.wire import client as wire
 from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.reference import SECOND, ApiError, PubAck, StreamConfig
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from tests.conftest import CORE_IS_COMPILED
+from tests.compiled_core import needs_interpreted_core
 from tests.support.real_backup import BACKUP
 from tests.support.wire_jetstream import VirtualLink, WireJetStream
 
@@ -116,7 +116,7 @@ def test_a_batch_that_increments_a_delete_marker_stores_nothing(subjects: str) -
     assert (_increment_in_batch(js, subjects), js.stored()) == (ApiError(10172, "message counter is broken"), [2])
 
 
-@pytest.mark.skipif(CORE_IS_COMPILED, reason="a call inside of compiled code cannot be replaced")
+@needs_interpreted_core
 @pytest.mark.parametrize(
     ("subjects", "reply"), [("a", ApiError(10172, "message counter is broken")), ("ba", PubAck(3, batch="x", count=1))]
 )

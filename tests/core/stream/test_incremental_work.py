@@ -26,7 +26,7 @@ from refjs.core.types.steps import finish, sort_in_steps
 from refjs.core.types.units import MILLISECOND
 from refjs.core.wire import client as wire
 from refjs.testing.virtual import VirtualClient, VirtualServer
-from tests.conftest import CORE_IS_COMPILED
+from tests.compiled_core import needs_interpreted_core
 from tests.support.call_counts import count_calls
 from tests.support.virtual_api import ask, connect, received
 
@@ -116,7 +116,7 @@ def _commit(log: StreamLog, entry: Publish | TrimRange) -> None:
         log.replica.apply(committed)
 
 
-@pytest.mark.skipif(CORE_IS_COMPILED, reason="calls inside of compiled code are not seen")
+@needs_interpreted_core
 def test_the_oldest_messages_cost_no_more_to_remove_than_others() -> None:
     """The first sequence is not recomputed after each removal within a step."""
     replica = _on_disk(1000).replica

@@ -7,7 +7,7 @@ import pytest
 from refjs.core.consumer import config_rules
 from refjs.core.stream import origin_rules
 from refjs.core.types.config import ConsumerConfig, StreamConfig, StreamSource, SubjectTransform
-from tests.conftest import CORE_IS_COMPILED
+from tests.compiled_core import needs_interpreted_core
 from tests.support.call_counts import count_calls
 
 
@@ -22,7 +22,7 @@ def _check(kind: str, number: int) -> int:
     return count_calls(lambda: origin_rules.check_sources(stream, {}))
 
 
-@pytest.mark.skipif(CORE_IS_COMPILED, reason="calls inside of compiled code are not seen")
+@needs_interpreted_core
 @pytest.mark.req("CON-CFG-011", "STR-SRC-002")
 @pytest.mark.parametrize("kind", ["filters", "transforms"])
 def test_subject_overlap_check_takes_linear_time(kind: str) -> None:

@@ -210,13 +210,8 @@ def repository(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="session")
 def wheel(repository: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The wheel with the compiled core. CI builds it in advance with gcc, into the folder ``REFJS_WHEELS``.
-
-    Otherwise the build uses clang if it is installed, because ``make compiled`` tests the default compiler.
-    """
-    prebuilt = list(Path(os.environ["REFJS_WHEELS"]).resolve().glob("*.whl")) if "REFJS_WHEELS" in os.environ else []
-    compiler = "clang" if shutil.which("clang") else "gcc"
-    return prebuilt[0] if prebuilt else build_wheel(repository, tmp_path_factory.mktemp("dist"), compiler)
+    """The wheel with the compiled core. It is built with clang if possible, because ``make compiled`` tests gcc."""
+    return build_wheel(repository, tmp_path_factory.mktemp("dist"), "clang" if shutil.which("clang") else "gcc")
 
 
 @pytest.fixture(scope="session")
