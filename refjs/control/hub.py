@@ -19,8 +19,8 @@ from importlib import import_module
 from itertools import count
 from typing import Any, Final, final
 
-from refjs.conf.options import MonitorConfig, ServerOptions
-from refjs.conf.ports import RANDOM_PORT
+from refjs.configuration.options import MonitorConfig, ServerOptions
+from refjs.configuration.ports import RANDOM_PORT
 from refjs.control.clock import TestClock, new_clock
 from refjs.control.fields import ControlError, Json, parse_fields, unknown_name_error
 from refjs.control.operations import OPERATIONS, ROOT, SERVER, TOKEN_VARIABLE

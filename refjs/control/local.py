@@ -8,8 +8,8 @@ import os
 from dataclasses import replace
 from typing import final
 
-from refjs.conf.options import MonitorConfig, ServerOptions
-from refjs.conf.ports import LOOPBACK, RANDOM_PORT
+from refjs.configuration.options import MonitorConfig, ServerOptions
+from refjs.configuration.ports import LOOPBACK, RANDOM_PORT
 from refjs.control.background import BackgroundService
 from refjs.control.fields import Json
 from refjs.control.hub import Hub

@@ -11,9 +11,9 @@ import time
 from contextlib import suppress
 from typing import Final
 
-from refjs.conf.options import ServerOptions
-from refjs.conf.ports import LOOPBACK, RANDOM_PORT
-from refjs.conf.values import ConfigError
+from refjs.configuration.options import ServerOptions
+from refjs.configuration.ports import LOOPBACK, RANDOM_PORT
+from refjs.configuration.values import ConfigError
 from refjs.control.hub import Hub
 from refjs.control.operations import API_PATH, PAGE_PATH, SUBJECT_PREFIX, TOKEN_VARIABLE
 from refjs.core.types.log_line import Level

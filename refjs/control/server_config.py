@@ -6,11 +6,11 @@ import os
 from dataclasses import replace
 from typing import Final
 
-from refjs.conf.lexer import tokenize
-from refjs.conf.options import ServerOptions
-from refjs.conf.parser import parse_text
-from refjs.conf.tokens import Kind
-from refjs.conf.values import ConfigError
+from refjs.configuration.lexer import tokenize
+from refjs.configuration.options import ServerOptions
+from refjs.configuration.parser import parse_text
+from refjs.configuration.tokens import Kind
+from refjs.configuration.values import ConfigError
 from refjs.control.fields import ControlError, format_value_for_error
 from refjs.server.settings.check import check
 from refjs.server.settings.top import read_config

@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from refjs.conf.options import ServerOptions
+from refjs.configuration.options import ServerOptions
 from refjs.control.client import read_snapshot_file
 from refjs.control.clock import TestClock, new_clock
 from refjs.control.fields import ControlError

@@ -13,7 +13,7 @@ import time
 from pathlib import Path
 from typing import Final, final
 
-from refjs.conf.options import ResolverConfig, ResolverKind
+from refjs.configuration.options import ResolverConfig, ResolverKind
 from refjs.core.account.claims.jwt import issued_at
 from refjs.core.account.claims.nkey import Role, is_public_key
 from refjs.core.account.external_services import LOOKUP_TIMEOUT, NOT_SUPPORTED

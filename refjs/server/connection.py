@@ -12,7 +12,7 @@ from typing import Final, Protocol
 lazy import fcntl
 lazy import termios
 
-from refjs.conf.options import TlsConfig
+from refjs.configuration.options import TlsConfig
 from refjs.core.account.connection_kind import TlsState
 from refjs.core.engine.events import Event, OutputChanged
 from refjs.core.types.log_line import Level

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final, NamedTuple, final
 
-from refjs.conf.options import Limits, ServerOptions
+from refjs.configuration.options import Limits, ServerOptions
 from refjs.server.layers.listener_tls import load_tls_settings
 from refjs.server.listen import StartError
 from refjs.server.log.logs import Log

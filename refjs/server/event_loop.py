@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, Protocol, assert_never, final
 
-from refjs.conf.options import TlsConfig
+from refjs.configuration.options import TlsConfig
 from refjs.core.cluster.routes.events import NodeEffect, NodeEvent, SendPeer, SyncsDone
 from refjs.core.engine.events import (
     CheckPassword,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from refjs.conf.options import ClusterConfig, LeafConfig, ServerOptions, TlsConfig, WebSocketConfig
+from refjs.configuration.options import ClusterConfig, LeafConfig, ServerOptions, TlsConfig, WebSocketConfig
 from refjs.core.engine.process_info import ServerFacts
 from refjs.core.types.json_members import Members, json_array
 from refjs.core.types.json_text import encode_string_array

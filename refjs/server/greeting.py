@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from refjs.conf.options import CIPHER_NAMES, ServerOptions
+from refjs.configuration.options import CIPHER_NAMES, ServerOptions
 from refjs.core.types.log_line import Level
 from refjs.core.types.sizes import format_size
 from refjs.server.default_store import find_jetstream_dir

@@ -10,9 +10,9 @@ from dataclasses import replace
 from typing import Final
 lazy import ipaddress
 
-from refjs.conf.options import ServerOptions, TlsConfig
-from refjs.conf.ports import ANY_HOST, LOOPBACK
-from refjs.conf.values import ConfigError
+from refjs.configuration.options import ServerOptions, TlsConfig
+from refjs.configuration.ports import ANY_HOST, LOOPBACK
+from refjs.configuration.values import ConfigError
 from refjs.core.account.config import SecurityConfig
 from refjs.core.broker.clients.static_users import has_only_system_users
 

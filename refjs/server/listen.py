@@ -6,7 +6,7 @@ import os
 import socket
 from typing import Final
 
-from refjs.conf.ports import RANDOM_PORT
+from refjs.configuration.ports import RANDOM_PORT
 
 BACKLOG: Final = 1024
 """The backlog argument for ``listen``.

@@ -10,8 +10,8 @@ from __future__ import annotations
 import asyncio
 from typing import Final, final
 
-from refjs.conf.options import ServerOptions, TlsConfig
-from refjs.conf.ports import RANDOM_PORT
+from refjs.configuration.options import ServerOptions, TlsConfig
+from refjs.configuration.ports import RANDOM_PORT
 from refjs.core.engine.announcement import Announcement, Endpoint
 from refjs.core.types.log_line import Level
 from refjs.server.current_config import CurrentConfig

@@ -7,7 +7,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final
 
-from refjs.conf.options import ResolverConfig, ResolverKind, ServerOptions
+from refjs.configuration.options import ResolverConfig, ResolverKind, ServerOptions
 from refjs.core.account.claims.account_errors import find_account_errors
 from refjs.core.account.claims.claim_fields import ClaimsError
 from refjs.core.account.claims.claim_token import OperatorClaims, read_account_jwt, read_operator_jwt, read_user_jwt

@@ -7,8 +7,15 @@ from dataclasses import replace
 from hashlib import sha256
 from typing import Final, NamedTuple
 
-from refjs.conf.options import CIPHER_NAMES, ClusterConfig, JetStreamConfig, ServerOptions, TlsConfig, WebSocketConfig
-from refjs.conf.values import ConfigError
+from refjs.configuration.options import (
+    CIPHER_NAMES,
+    ClusterConfig,
+    JetStreamConfig,
+    ServerOptions,
+    TlsConfig,
+    WebSocketConfig,
+)
+from refjs.configuration.values import ConfigError
 from refjs.core.account.config import SYSTEM, AccountConfig, CalloutConfig, UserConfig
 from refjs.core.types.sizes import format_size
 from refjs.core.types.time_text import format_duration

@@ -16,9 +16,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypedDict, final
 
 import refjs
-from refjs.conf.core_options import apply_placement_options, build_broker_options, build_cluster_options
-from refjs.conf.options import VERSION, ClusterConfig, ServerOptions
-from refjs.conf.values import ConfigError
+from refjs.configuration.core_options import apply_placement_options, build_broker_options, build_cluster_options
+from refjs.configuration.options import VERSION, ClusterConfig, ServerOptions
+from refjs.configuration.values import ConfigError
 from refjs.core.account.claims.claim_fields import ClaimsError
 from refjs.core.account.config import SecurityConfig
 from refjs.core.account.external_services import ClaimStore, ExternalServices, Identity, MemoryClaims

@@ -6,7 +6,7 @@ import asyncio
 from dataclasses import replace
 from typing import Final, final
 
-from refjs.conf.options import ServerOptions, WebSocketConfig
+from refjs.configuration.options import ServerOptions, WebSocketConfig
 from refjs.core.account.config import SecurityConfig, UserConfig
 from refjs.core.account.connection_kind import ConnectionKind, Cookies
 from refjs.core.engine.announcement import Endpoint

@@ -8,7 +8,7 @@
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from refjs.conf.options import ServerOptions
+    from refjs.configuration.options import ServerOptions
     from refjs.core.types.units import SECOND
     from refjs.support.durations import nanoseconds
     from refjs.testing import identities
@@ -24,7 +24,7 @@ else:
         "server",
         {
             __name__: ("identities",),
-            "refjs.conf.options": ("ServerOptions",),
+            "refjs.configuration.options": ("ServerOptions",),
             "refjs.testing.cluster": ("ClusterProcesses",),
             "refjs.support.durations": ("nanoseconds",),
             "refjs.testing.inprocess": ("InProcessServer",),

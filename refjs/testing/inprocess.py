@@ -10,8 +10,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final, Self, final
 
-from refjs.conf.options import ServerOptions
-from refjs.conf.ports import LOOPBACK, RANDOM_PORT
+from refjs.configuration.options import ServerOptions
+from refjs.configuration.ports import LOOPBACK, RANDOM_PORT
 from refjs.control.advance import advance
 from refjs.control.client import Control
 from refjs.control.hub import Hub

@@ -7,7 +7,7 @@ from functools import partial
 from hashlib import sha256
 from typing import Final, Protocol, final
 
-from refjs.conf.core_options import build_cluster_options
+from refjs.configuration.core_options import build_cluster_options
 from refjs.core.account.external_services import ExternalServices
 from refjs.core.cluster.groups.group import Group
 from refjs.core.cluster.groups.logs import META

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final, final
 
-from refjs.conf.core_options import build_broker_options
-from refjs.conf.options import ClusterConfig, JetStreamConfig, ServerOptions
+from refjs.configuration.core_options import build_broker_options
+from refjs.configuration.options import ClusterConfig, JetStreamConfig, ServerOptions
 from refjs.core.account.config import (
     GLOBAL,
     NO_LIMIT,

@@ -13,8 +13,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, final
 
-from refjs.conf.parser import parse_text
-from refjs.conf.values import ConfigError, Content, Date, Value
+from refjs.configuration.parser import parse_text
+from refjs.configuration.values import ConfigError, Content, Date, Value
 from refjs.support.bad_input import BadInputError
 from refjs.support.input_files import read_input_file
 from refjs.testing.sockets import LOOPBACK

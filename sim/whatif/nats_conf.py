@@ -12,8 +12,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final, final
 
-from refjs.conf.parser import parse_text
-from refjs.conf.values import ConfigError, Content, Value
+from refjs.configuration.parser import parse_text
+from refjs.configuration.values import ConfigError, Content, Value
 from refjs.core.types.time_text import parse_duration
 from refjs.core.types.units import SECOND, Nanos
 from sim.whatif.settings import BadSettingsError

@@ -11,7 +11,7 @@ import shlex
 import nats
 import pytest
 
-from refjs.conf.parser import parse_text
+from refjs.configuration.parser import parse_text
 from refjs.control import LocalHub
 from refjs.server.settings.top import read_config
 

@@ -20,7 +20,7 @@ from jsonschema import Draft202012Validator
 from websockets.sync.client import connect as open_websocket
 
 from refjs.cli.main import main
-from refjs.conf.options import ServerOptions
+from refjs.configuration.options import ServerOptions
 from refjs.control import AsyncControl, Control, ControlError, LocalHub, connect, serve
 from refjs.control.hub import resolve_operation_handler
 from refjs.control.operations import OPERATIONS, TOKEN_VARIABLE

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 import pytest
 from nats.aio.msg import Msg
 
-from refjs.conf.options import Limits, ServerOptions
+from refjs.configuration.options import Limits, ServerOptions
 from refjs.control import AsyncControl, Control, ControlError, LocalHub, reactions
 from refjs.core.types.units import MILLISECOND
 from tests.control.helpers import PATIENCE, Shop, coroutine

@@ -9,8 +9,8 @@ from typing import Final, NamedTuple
 
 import pytest
 
-from refjs.conf.options import ServerOptions
-from refjs.conf.ports import RANDOM_PORT
+from refjs.configuration.options import ServerOptions
+from refjs.configuration.ports import RANDOM_PORT
 from refjs.core.account.config import (
     AccountConfig,
     JetStreamLimits,

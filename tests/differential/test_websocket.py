@@ -14,7 +14,7 @@ from typing import Final, Self
 
 import pytest
 
-from refjs.conf.options import ServerOptions, WebSocketConfig
+from refjs.configuration.options import ServerOptions, WebSocketConfig
 from refjs.testing.peer import RealServer
 from tests.support.serving import HOST, Serving
 from tests.support.websocket_bytes import (

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.conf.digest import compute_config_digest
-from refjs.conf.parser import parse_file, parse_text
-from refjs.conf.values import ConfigError, Value
+from refjs.configuration.digest import compute_config_digest
+from refjs.configuration.parser import parse_file, parse_text
+from refjs.configuration.values import ConfigError, Value
 
 type Plain = "str | int | bool | list[Plain] | dict[str, Plain]"
 

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.conf.options import ClusterConfig, MonitorConfig, NotServed, ServerOptions
+from refjs.configuration.options import ClusterConfig, MonitorConfig, NotServed, ServerOptions
 from refjs.core.account.config import SecurityConfig, UserConfig
 from refjs.server.commands.command_line import Refuse, Run, ShowUsage, ShowVersion, parse_command_line
 from refjs.server.commands.flags import usage

@@ -14,10 +14,10 @@ from urllib.parse import urlsplit
 import psutil
 import pytest
 
-from refjs.conf.options import ServerOptions
-from refjs.conf.parser import parse_text
-from refjs.conf.ports import ANY_HOST, LOOPBACK
-from refjs.conf.values import ConfigError
+from refjs.configuration.options import ServerOptions
+from refjs.configuration.parser import parse_text
+from refjs.configuration.ports import ANY_HOST, LOOPBACK
+from refjs.configuration.values import ConfigError
 from refjs.control import LocalHub
 from refjs.control.operations import TOKEN_VARIABLE
 from refjs.core.engine.options import BrokerOptions

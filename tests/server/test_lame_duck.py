@@ -9,7 +9,7 @@ from concurrent.futures import Future
 
 import pytest
 
-from refjs.conf.options import Limits, ServerOptions, WebSocketConfig
+from refjs.configuration.options import Limits, ServerOptions, WebSocketConfig
 from refjs.core.types.units import MILLISECOND, SECOND
 from tests.support.serving import HOST, Serving
 

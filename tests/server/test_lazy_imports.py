@@ -59,7 +59,7 @@ def test_version_flag_imports_only_the_command_line_modules() -> None:
         "refjs.server.links",
         "refjs.server.log",
         "refjs.server.machine",
-        "refjs.conf.ports",
+        "refjs.configuration.ports",
         "refjs.server.settings",
         "refjs.support.core_build",
         "refjs.core.lazy_dataclass",

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from refjs.conf.options import LeafConfig, LeafRemote, ServerOptions
+from refjs.configuration.options import LeafConfig, LeafRemote, ServerOptions
 from refjs.core.broker.monitoring.pages import Answer
 from refjs.core.wire.leaf_info import LeafInfo, parse_info
 from refjs.server.links.leafnode_remote import Credentials, CredentialsError, Urls, host_port_of

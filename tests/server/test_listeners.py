@@ -7,7 +7,7 @@ import socket
 
 import pytest
 
-from refjs.conf.options import ServerOptions, WebSocketConfig
+from refjs.configuration.options import ServerOptions, WebSocketConfig
 from refjs.server.current_config import CurrentConfig
 from refjs.server.listen import StartError, split_address
 from refjs.server.listeners import Listeners

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from refjs.conf.options import ResolverConfig, ResolverKind, ServerOptions
-from refjs.conf.values import ConfigError
+from refjs.configuration.options import ResolverConfig, ResolverKind, ServerOptions
+from refjs.configuration.values import ConfigError
 from refjs.core.account.claims.nkey import Role, is_public_key
 from refjs.core.account.config import AccountConfig, CalloutConfig, SecurityConfig, UserConfig
 from refjs.core.types.units import HOUR, SECOND

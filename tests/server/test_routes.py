@@ -11,7 +11,7 @@ from pathlib import Path
 import bcrypt
 import pytest
 
-from refjs.conf.options import ClusterConfig, ServerOptions
+from refjs.configuration.options import ClusterConfig, ServerOptions
 from refjs.core.cluster import node as cluster
 from refjs.core.cluster.options import ClusterOptions
 from refjs.core.cluster.routes import frames

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from refjs.conf.options import (
+from refjs.configuration.options import (
     ClusterConfig,
     JetStreamConfig,
     LeafConfig,
@@ -24,7 +24,7 @@ from refjs.conf.options import (
     ServerOptions,
     WebSocketConfig,
 )
-from refjs.conf.values import ConfigError
+from refjs.configuration.values import ConfigError
 from refjs.core.account.config import (
     AccountConfig,
     AccountLimits,

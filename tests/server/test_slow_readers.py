@@ -8,7 +8,7 @@ import tracemalloc
 
 import pytest
 
-from refjs.conf.options import Limits, ServerOptions, WebSocketConfig
+from refjs.configuration.options import Limits, ServerOptions, WebSocketConfig
 from refjs.core.account.config import AccountConfig, AccountLimits, SecurityConfig, UserConfig
 from refjs.core.types.units import MILLISECOND, SECOND
 from tests.support.serving import HOST, TIMEOUT_SECONDS, Serving, wait_for_log

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from refjs.conf.options import MonitorConfig, ServerOptions
+from refjs.configuration.options import MonitorConfig, ServerOptions
 from refjs.core.engine.options import BrokerOptions
 from refjs.server.listen import StartError
 from refjs.server.log.logs import Log

@@ -16,7 +16,7 @@ from typing import Final
 
 import pytest
 
-from refjs.conf.options import ClusterConfig, ServerOptions
+from refjs.configuration.options import ClusterConfig, ServerOptions
 from refjs.server.links import routes
 from refjs.server.listen import bound_port
 from refjs.server.log.logs import Log

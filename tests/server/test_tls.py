@@ -15,8 +15,8 @@ import pytest
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from refjs.conf.options import ServerOptions, TlsConfig
-from refjs.conf.values import ConfigError
+from refjs.configuration.options import ServerOptions, TlsConfig
+from refjs.configuration.values import ConfigError
 from refjs.core.account.connection_kind import TlsState
 from refjs.core.types.units import MILLISECOND, ConnId
 from refjs.server.layers.tls import TlsConfigError, TlsSettings, client_context

@@ -10,8 +10,8 @@ from typing import Final
 
 import pytest
 
-from refjs.conf.options import LeafConfig, LeafRemote, NotServed, ServerOptions, TlsConfig, WebSocketConfig
-from refjs.conf.values import ConfigError
+from refjs.configuration.options import LeafConfig, LeafRemote, NotServed, ServerOptions, TlsConfig, WebSocketConfig
+from refjs.configuration.values import ConfigError
 from refjs.server.commands.command_line import Approve, Refuse, Run, parse_command_line
 from refjs.server.settings.top import read_config
 from refjs.server.settings.unsupported import Tolerance, refuse_unsupported_settings

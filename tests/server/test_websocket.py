@@ -15,7 +15,7 @@ from websockets.asyncio.client import connect as connect_async
 from websockets.exceptions import ConnectionClosedError, ConnectionClosedOK
 from websockets.sync.client import ClientConnection, connect
 
-from refjs.conf.options import Limits, ServerOptions, TlsConfig, WebSocketConfig
+from refjs.configuration.options import Limits, ServerOptions, TlsConfig, WebSocketConfig
 from refjs.core.account.config import ConnectionType, SecurityConfig, UserConfig
 from refjs.core.types.units import MILLISECOND
 from tests.support.certificates import Authority

@@ -11,8 +11,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, Self, final
 
-from refjs.conf.options import ServerOptions
-from refjs.conf.ports import RANDOM_PORT
+from refjs.configuration.options import ServerOptions
+from refjs.configuration.ports import RANDOM_PORT
 from refjs.server.commands import running
 from refjs.server.server import Server
 

@@ -15,7 +15,7 @@ from typing import Any, Self, final
 
 import uvloop
 
-from refjs.conf.options import ServerOptions
+from refjs.configuration.options import ServerOptions
 from refjs.server.log.logs import Log
 from refjs.server.server import Server
 

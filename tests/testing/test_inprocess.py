@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from refjs.conf.options import MonitorConfig
+from refjs.configuration.options import MonitorConfig
 from refjs.control import ControlError, connect
 from refjs.server.listen import StartError
 from refjs.server.settings.top import read_config

@@ -6,9 +6,9 @@ import re
 from dataclasses import replace
 from typing import Final
 
-from refjs.conf.options import ClusterConfig, NotServed, ServerOptions, TlsConfig
-from refjs.conf.ports import ANY_HOST, DEFAULT_ROUTE_PORT, RANDOM_PORT
-from refjs.conf.values import ConfigError
+from refjs.configuration.options import ClusterConfig, NotServed, ServerOptions, TlsConfig
+from refjs.configuration.ports import ANY_HOST, DEFAULT_ROUTE_PORT, RANDOM_PORT
+from refjs.configuration.values import ConfigError
 from refjs.core.account.config import SecurityConfig, UserConfig
 from refjs.core.types.quoting import go_quote
 from refjs.server.commands.flags import Values

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple, final
 from refjs.server.commands.flags import BadFlag, Values, read_flags
 
 if TYPE_CHECKING:
-    from refjs.conf.options import ServerOptions
+    from refjs.configuration.options import ServerOptions
 
 
 @final
@@ -106,7 +106,7 @@ def _test_config(flags: Values) -> Approve | Refuse:
 
 
 def _build_run_action_or_refusal(flags: Values) -> Run | Refuse:
-    from refjs.conf.values import ConfigError  # noqa: PLC0415 - --help does not need these
+    from refjs.configuration.values import ConfigError  # noqa: PLC0415 - --help does not need these
     from refjs.server.commands.chosen_options import options_from_file_and_flags  # noqa: PLC0415
     from refjs.server.settings.check import check  # noqa: PLC0415
 

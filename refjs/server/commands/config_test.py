@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.conf.options import ServerOptions
-from refjs.conf.values import ConfigError
+from refjs.configuration.options import ServerOptions
+from refjs.configuration.values import ConfigError
 from refjs.server.commands.chosen_options import options_from_file_and_flags
 from refjs.server.commands.flags import Values
 from refjs.server.hosts import choose_hosts, choose_hosts_for_reload

@@ -12,7 +12,7 @@ import re
 from enum import Enum, unique
 from typing import Final, NamedTuple, final
 
-from refjs.conf.ports import DEFAULT_PORT
+from refjs.configuration.ports import DEFAULT_PORT
 from refjs.core.types.digits import parse_u64
 
 

@@ -26,7 +26,7 @@ from refjs.server.commands.command_line import (
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from refjs.conf.options import ServerOptions
+    from refjs.configuration.options import ServerOptions
     from refjs.server.commands.flags import Values
 
 CLEAN: Final = 0

@@ -19,8 +19,8 @@ from functools import partial
 from pathlib import Path
 from typing import Final, final
 
-from refjs.conf.options import ServerOptions
-from refjs.conf.values import ConfigError
+from refjs.configuration.options import ServerOptions
+from refjs.configuration.values import ConfigError
 from refjs.core.types.log_line import Level
 from refjs.server.commands.chosen_options import options_from_file_and_flags
 from refjs.server.commands.flags import Values

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from refjs.conf.options import TlsConfig
+from refjs.configuration.options import TlsConfig
 from refjs.server.listen import StartError
 lazy from refjs.server.layers import tls
 

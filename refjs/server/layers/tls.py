@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final, final
 
-from refjs.conf.options import TlsConfig
+from refjs.configuration.options import TlsConfig
 from refjs.core.account.connection_kind import TlsState
 from refjs.server.layers.tls_files import TlsConfigError, load_ca_certificates, load_cert_and_key
 lazy from refjs.server.layers import certificates

@@ -11,7 +11,7 @@ import re
 import ssl
 from typing import Final
 
-from refjs.conf.options import TlsConfig
+from refjs.configuration.options import TlsConfig
 from refjs.support.input_files import check_input_file, read_input_file
 lazy from refjs.server.layers import certificates
 

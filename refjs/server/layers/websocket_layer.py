@@ -13,7 +13,7 @@ from typing import Final, Protocol, assert_never, final
 
 import h11
 
-from refjs.conf.options import WebSocketConfig
+from refjs.configuration.options import WebSocketConfig
 from refjs.core.account.connection_kind import Cookies, TlsState
 from refjs.core.types.log_line import Level
 from refjs.core.types.units import SECOND

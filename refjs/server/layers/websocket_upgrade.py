@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 
 import h11
 
-from refjs.conf.options import WebSocketConfig
+from refjs.configuration.options import WebSocketConfig
 from refjs.core.account.connection_kind import Cookies
 from refjs.core.lazy_dataclass import dataclass
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Final
 
-from refjs.conf.options import LeafConfig, LeafRemote, TlsConfig
+from refjs.configuration.options import LeafConfig, LeafRemote, TlsConfig
 from refjs.core.account.config import GLOBAL
 from refjs.core.types.time_text import format_duration
 from refjs.server.log.go_text import go_bool, go_seconds

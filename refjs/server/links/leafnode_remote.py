@@ -15,8 +15,8 @@ from typing import Final, final
 
 from nacl.signing import SigningKey
 
-from refjs.conf.options import LeafRemote, TlsConfig
-from refjs.conf.ports import DEFAULT_LEAF_PORT
+from refjs.configuration.options import LeafRemote, TlsConfig
+from refjs.configuration.ports import DEFAULT_LEAF_PORT
 from refjs.core.account.claims.nkey import NkeyError, Role, decode_seed, encode_public_key
 from refjs.core.account.config import GLOBAL
 from refjs.core.engine.cluster_state import RemoteView

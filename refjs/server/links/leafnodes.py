@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final, final
 
-from refjs.conf.options import LeafConfig, LeafRemote, LeafUser, ServerOptions
+from refjs.configuration.options import LeafConfig, LeafRemote, LeafUser, ServerOptions
 from refjs.core.account.config import GLOBAL, AccountConfig, SecurityConfig, UserConfig
 from refjs.core.engine.cluster_state import RemoteView
 from refjs.core.engine.leaf_options import LeafOptions

@@ -7,8 +7,8 @@ import random
 from dataclasses import replace
 from typing import Final, Protocol, final
 
-from refjs.conf.options import ClusterConfig, TlsConfig
-from refjs.conf.ports import DEFAULT_ROUTE_PORT
+from refjs.configuration.options import ClusterConfig, TlsConfig
+from refjs.configuration.ports import DEFAULT_ROUTE_PORT
 from refjs.core.cluster.routes.frames import encode_handshake_error
 from refjs.core.cluster.routes.hello import NOT_REFJS_TEXT, Hello
 from refjs.core.cluster.routes.table import DUPLICATE, HANDSHAKE_TIMEOUT, RECONNECT_DELAY, RECONNECT_JITTER

@@ -12,7 +12,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Final, NamedTuple, Protocol, final
 
-from refjs.conf.options import ClusterConfig
+from refjs.configuration.options import ClusterConfig
 from refjs.core.broker.clients.static_users import is_bcrypt_hash
 from refjs.core.cluster.routes import frames
 from refjs.core.cluster.routes.events import (

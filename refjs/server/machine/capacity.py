@@ -10,7 +10,7 @@ import os
 from pathlib import Path
 from typing import Final, final
 
-from refjs.conf.options import JetStreamConfig
+from refjs.configuration.options import JetStreamConfig
 from refjs.core.lazy_dataclass import dataclass
 
 _DEFAULT_MEMORY: Final = 256 << 20

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
-from refjs.conf.ports import DEFAULT_LEAF_PORT
+from refjs.configuration.ports import DEFAULT_LEAF_PORT
 from refjs.core.types.digits import parse_u64
 from refjs.core.types.quoting import go_quote
 from refjs.server.settings.block import Block, go_type_name

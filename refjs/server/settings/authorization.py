@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, final
 
-from refjs.conf.values import Value
+from refjs.configuration.values import Value
 from refjs.core.account.claims.nkey import Role, is_public_key
 from refjs.core.account.config import CalloutConfig, Permissions, UserConfig
 from refjs.core.lazy_dataclass import dataclass

@@ -11,8 +11,8 @@ import re
 from collections.abc import Iterator
 from typing import Final, assert_never, final
 
-from refjs.conf.options import NotServed
-from refjs.conf.values import Content, Date, Location, ScaledInteger, Value
+from refjs.configuration.options import NotServed
+from refjs.configuration.values import Content, Date, Location, ScaledInteger, Value
 from refjs.core.types.quoting import go_quote
 from refjs.core.types.time_text import parse_duration
 from refjs.core.types.units import SECOND, Nanos

@@ -5,8 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from refjs.conf.options import ClusterConfig, LeafConfig, LeafRemote, ResolverKind, ServerOptions, WebSocketConfig
-from refjs.conf.values import ConfigError
+from refjs.configuration.options import (
+    ClusterConfig,
+    LeafConfig,
+    LeafRemote,
+    ResolverKind,
+    ServerOptions,
+    WebSocketConfig,
+)
+from refjs.configuration.values import ConfigError
 from refjs.core.account.config import GLOBAL, SYSTEM, SecurityConfig
 from refjs.core.subject.account_hash import OWN, REMOTE, AccountHashError, expand_hash_placeholders
 from refjs.core.subject.grammar import is_valid_config_subject

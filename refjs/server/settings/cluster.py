@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.conf.options import ClusterConfig
-from refjs.conf.ports import ANY_HOST
-from refjs.conf.values import Value
+from refjs.configuration.options import ClusterConfig
+from refjs.configuration.ports import ANY_HOST
+from refjs.configuration.values import Value
 from refjs.core.account.config import Permissions
 from refjs.server.settings.addresses import read_listen_address
 from refjs.server.settings.authorization import Authorization, parse_authorization_block

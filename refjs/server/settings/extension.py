@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.conf.options import NotServed, ServerOptions
+from refjs.configuration.options import NotServed, ServerOptions
 from refjs.core.account.config import SYSTEM
 
 WILL_EXTEND: Final = "will_extend"

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from refjs.conf.values import Location
+from refjs.configuration.values import Location
 from refjs.core.account.config import AccountConfig
 from refjs.core.account.sharing_rules import find_import_export_errors
 from refjs.core.subject.account_hash import EXPORTER, OWN, AccountHashError, expand_hash_placeholders

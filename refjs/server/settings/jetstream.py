@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import field, replace
 from typing import Final, final
 
-from refjs.conf.options import JetStreamConfig
-from refjs.conf.values import Location, Value
+from refjs.configuration.options import JetStreamConfig
+from refjs.configuration.values import Location, Value
 from refjs.core.engine.server_quota import BatchLimits
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.subject.functions import parse_integer

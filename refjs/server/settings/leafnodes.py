@@ -6,8 +6,8 @@ import os
 import re
 from typing import Final
 
-from refjs.conf.options import LeafConfig, LeafRemote, LeafUser
-from refjs.conf.values import Location, Value
+from refjs.configuration.options import LeafConfig, LeafRemote, LeafUser
+from refjs.configuration.values import Location, Value
 from refjs.core.account.claims.nkey import NkeyError, Role, decode_seed, is_public_key
 from refjs.core.account.config import UserConfig
 from refjs.core.types.quoting import go_quote

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from refjs.conf.options import MonitorConfig, WebSocketConfig
-from refjs.conf.values import Value
+from refjs.configuration.options import MonitorConfig, WebSocketConfig
+from refjs.configuration.values import Value
 from refjs.core.types.time_text import parse_duration
 from refjs.core.types.units import SECOND, Nanos
 from refjs.server.settings.addresses import read_listen_address, read_monitor_addresses

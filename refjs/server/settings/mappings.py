@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.conf.values import Value
+from refjs.configuration.values import Value
 from refjs.core.account.config import GLOBAL, MappingConfig, MapTarget
 from refjs.core.account.mapping import find_mapping_error
 from refjs.core.subject.account_hash import OWN, AccountHashError, expand_hash_placeholders

@@ -7,8 +7,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from refjs.conf.options import ResolverConfig, ResolverKind
-from refjs.conf.values import Location, Value
+from refjs.configuration.options import ResolverConfig, ResolverKind
+from refjs.configuration.values import Location, Value
 from refjs.core.account.claims.claim_fields import ClaimsError
 from refjs.core.account.claims.jwt import ALGORITHMS, Verify, decode_jwt
 from refjs.core.account.claims.nkey import Role, is_public_key

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.conf.values import Value
+from refjs.configuration.values import Value
 from refjs.core.account.config import Permissions, ResponseRule, SubjectRule
 from refjs.core.subject.grammar import is_valid_pattern
 from refjs.core.types.quoting import go_quote

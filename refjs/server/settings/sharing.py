@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import field
 from typing import Final, NamedTuple, final
 
-from refjs.conf.values import Value
+from refjs.configuration.values import Value
 from refjs.core.account.config import (
     LatencyConfig,
     ResponseType,

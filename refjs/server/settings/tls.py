@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from refjs.conf.options import TlsConfig
-from refjs.conf.values import Value
+from refjs.configuration.options import TlsConfig
+from refjs.configuration.values import Value
 from refjs.core.types.quoting import go_quote
 from refjs.core.types.time_text import parse_duration
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos

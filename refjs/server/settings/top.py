@@ -6,17 +6,17 @@ import os
 from dataclasses import replace
 from typing import Final
 
-from refjs.conf.digest import compute_config_digest
-from refjs.conf.options import (
+from refjs.configuration.digest import compute_config_digest
+from refjs.configuration.options import (
     MAX_CONTROL_LINE,
     MAX_PAYLOAD,
     MAX_PENDING,
     Limits,
     ServerOptions,
 )
-from refjs.conf.parser import encoding_hint, parse_file
-from refjs.conf.ports import DEFAULT_PORT
-from refjs.conf.values import ConfigError, Location, Value
+from refjs.configuration.parser import encoding_hint, parse_file
+from refjs.configuration.ports import DEFAULT_PORT
+from refjs.configuration.values import ConfigError, Location, Value
 from refjs.core.account.config import (
     GLOBAL,
     SYSTEM,

@@ -11,8 +11,8 @@ from dataclasses import replace
 from enum import Enum, unique
 from typing import Final, NamedTuple
 
-from refjs.conf.options import NotServed, ServerOptions
-from refjs.conf.values import ConfigError, Value
+from refjs.configuration.options import NotServed, ServerOptions
+from refjs.configuration.values import ConfigError, Value
 from refjs.server.settings.block import Block, go_type_name, iter_map_entries
 from refjs.server.settings.extension import find_unsupported_extension
 

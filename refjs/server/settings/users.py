@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from refjs.conf.values import Value
+from refjs.configuration.values import Value
 from refjs.core.account.claims.nkey import Role, is_public_key
 from refjs.core.account.config import ConnectionType, Permissions, UserConfig
 from refjs.server.settings.block import Block, Notes, format_value_like_go

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-from refjs.conf.options import ServerOptions
+from refjs.configuration.options import ServerOptions
 from refjs.core.storage.disk import DiskError
 from refjs.core.types.log_line import Level
 from refjs.server.default_store import find_jetstream_dir, find_temporary_store

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final, final
 
-from refjs.conf.core_options import build_broker_options, build_cluster_options
-from refjs.conf.options import ClusterConfig, ServerOptions
+from refjs.configuration.core_options import build_broker_options, build_cluster_options
+from refjs.configuration.options import ClusterConfig, ServerOptions
 from refjs.core.cluster.node import Node
 from refjs.core.cluster.routes.events import NodeEvent
 from refjs.core.engine.events import (

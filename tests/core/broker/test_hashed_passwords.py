@@ -5,8 +5,8 @@ from __future__ import annotations
 import bcrypt
 import pytest
 
-from refjs.conf.options import ServerOptions
-from refjs.conf.ports import RANDOM_PORT
+from refjs.configuration.options import ServerOptions
+from refjs.configuration.ports import RANDOM_PORT
 from refjs.core.account.config import Permissions, SecurityConfig, SubjectRule, UserConfig
 from refjs.core.broker.broker import Broker
 from refjs.core.engine.events import (

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from refjs.conf.options import ResolverConfig, ResolverKind
+from refjs.configuration.options import ResolverConfig, ResolverKind
 from refjs.core.account.config import SecurityConfig, TrustConfig
 from refjs.core.account.external_services import ClaimStore, ExternalServices, MemoryClaims
 from refjs.core.engine.options import BrokerOptions

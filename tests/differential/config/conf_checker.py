@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from refjs.conf.digest import compute_config_digest
-from refjs.conf.parser import parse_file
-from refjs.conf.values import ConfigError
+from refjs.configuration.digest import compute_config_digest
+from refjs.configuration.parser import parse_file
+from refjs.configuration.values import ConfigError
 from refjs.server.settings.top import EMPTY
 from refjs.testing.peer import find_nats_server
 

@@ -9,7 +9,7 @@ from typing import Final
 
 import pytest
 
-from refjs.conf.values import ConfigError
+from refjs.configuration.values import ConfigError
 from refjs.server.settings.check import check
 from refjs.server.settings.top import read_config
 from refjs.server.settings.unsupported import Tolerance, refuse_unsupported_settings

@@ -17,8 +17,8 @@ from urllib.request import ProxyHandler, build_opener
 
 import pytest
 
-from refjs.conf.ports import RANDOM_PORT
-from refjs.conf.values import ConfigError
+from refjs.configuration.ports import RANDOM_PORT
+from refjs.configuration.values import ConfigError
 from refjs.server.listen import StartError
 from refjs.server.settings.check import check
 from refjs.server.settings.top import read_config

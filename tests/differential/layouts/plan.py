@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, final
 
-from refjs.conf.parser import parse_file
-from refjs.conf.values import Value
+from refjs.configuration.parser import parse_file
+from refjs.configuration.values import Value
 from refjs.core.account.config import GLOBAL, AccountConfig, UserConfig
 from refjs.server.settings.top import read_config
 from tests.differential.layouts import claims

@@ -10,9 +10,9 @@ from itertools import count, permutations
 from typing import Final, final
 from urllib.parse import urlsplit
 
-from refjs.conf.core_options import build_broker_options, build_cluster_options
-from refjs.conf.options import LeafRemote, ServerOptions
-from refjs.conf.parser import parse_text
+from refjs.configuration.core_options import build_broker_options, build_cluster_options
+from refjs.configuration.options import LeafRemote, ServerOptions
+from refjs.configuration.parser import parse_text
 from refjs.conform.connections.link import Arrival
 from refjs.core.broker.broker import Broker
 from refjs.core.cluster.groups.logs import META

@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from cryptography.x509.oid import NameOID
 
-from refjs.conf.options import ServerOptions, TlsConfig
+from refjs.configuration.options import ServerOptions, TlsConfig
 from refjs.core.account.certificate import is_same_dn
 from refjs.server.layers.certificates import certificate_names
 from refjs.server.layers.tls import TlsConfigError, TlsSettings, client_context

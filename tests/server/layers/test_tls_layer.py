@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.conf.options import TlsConfig
+from refjs.configuration.options import TlsConfig
 from refjs.server.layers.tls import TlsSettings
 from refjs.server.layers.tls_layer import TlsLayer, TlsStart
 from tests.support.certificates import Authority

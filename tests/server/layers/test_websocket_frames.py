@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.conf.options import WebSocketConfig
+from refjs.configuration.options import WebSocketConfig
 from refjs.core.account.connection_kind import Cookies
 from refjs.server.layers.transport import Upper
 from refjs.server.layers.websocket_frames import Frames

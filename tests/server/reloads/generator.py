@@ -8,8 +8,8 @@ from pathlib import Path
 from random import Random
 from typing import Any, Final, final
 
-from refjs.conf.options import ServerOptions
-from refjs.conf.values import ConfigError
+from refjs.configuration.options import ServerOptions
+from refjs.configuration.values import ConfigError
 from refjs.core.account.claims.nkey import Role
 from refjs.server.commands.chosen_options import options_from_file_and_flags
 from refjs.server.commands.flags import Values

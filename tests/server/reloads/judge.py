@@ -15,7 +15,7 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import Any, Final, final
 
-from refjs.conf.options import ClusterConfig, LeafConfig, ServerOptions, TlsConfig
+from refjs.configuration.options import ClusterConfig, LeafConfig, ServerOptions, TlsConfig
 from refjs.core.account.claims.jwt import encode_base64url
 from refjs.server.commands import running
 from refjs.server.server import Server

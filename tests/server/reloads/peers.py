@@ -9,7 +9,7 @@ import ssl
 from functools import cache
 from typing import Any, Final, final
 
-from refjs.conf.options import TlsConfig
+from refjs.configuration.options import TlsConfig
 from tests.server.reloads.generator import HOST
 from tests.support.certificates import Pair
 from tests.support.waiting import eventually

@@ -11,8 +11,8 @@ from typing import Any, Final
 
 import pytest
 
-from refjs.conf.options import ClusterConfig, LeafConfig, LeafRemote, ServerOptions, TlsConfig, WebSocketConfig
-from refjs.conf.values import ConfigError
+from refjs.configuration.options import ClusterConfig, LeafConfig, LeafRemote, ServerOptions, TlsConfig, WebSocketConfig
+from refjs.configuration.values import ConfigError
 from refjs.core.account.config import AccountConfig, SecurityConfig
 from refjs.server.reload import check_and_describe_changes
 from tests.server.reloads.generator import Site, draw_pair

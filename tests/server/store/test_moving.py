@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import pytest
 
-from refjs.conf.options import ServerOptions
+from refjs.configuration.options import ServerOptions
 from refjs.core.storage.store_format import FORMAT, MARKERS
 from refjs.server.default_store import find_jetstream_dir
 from refjs.server.listen import StartError

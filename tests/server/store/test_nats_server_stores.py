@@ -11,7 +11,7 @@ from zipfile import ZipFile
 
 import pytest
 
-from refjs.conf.options import ServerOptions
+from refjs.configuration.options import ServerOptions
 from refjs.core.account.config import AccountConfig, SecurityConfig
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.storage.memory import MemoryDisk

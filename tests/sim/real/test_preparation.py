@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from refjs.cli.main import main
-from refjs.conf.parser import parse_text
+from refjs.configuration.parser import parse_text
 from refjs.core.types.rng import Rng
 from refjs.support.bad_input import BadInputError
 from sim import faults as f

@@ -10,7 +10,7 @@ from random import Random
 import pytest
 
 from refjs.cli.main import main
-from refjs.conf import parser
+from refjs.configuration import parser
 from refjs.core.types.units import SECOND
 from sim.whatif.settings import BadSettingsError
 from tests.sim.whatif.test_inputs import info, read

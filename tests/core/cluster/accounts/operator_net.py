@@ -8,7 +8,7 @@ import re
 from pathlib import Path
 from typing import Any
 
-from refjs.conf.options import ResolverConfig, ResolverKind
+from refjs.configuration.options import ResolverConfig, ResolverKind
 from refjs.core.account.config import SecurityConfig, TrustConfig
 from refjs.core.account.external_services import ExternalServices, MemoryClaims
 from refjs.core.cluster.routes.events import PeerLost

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from refjs.conf.options import ResolverKind
+from refjs.configuration.options import ResolverKind
 from refjs.core.account.claims.jwt import jwt_payload_json
 from refjs.core.account.config import AccountConfig, CalloutConfig, SecurityConfig, UserConfig
 from refjs.core.account.external_services import ExternalServices

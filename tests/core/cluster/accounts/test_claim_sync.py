@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from refjs.conf.options import ResolverKind
+from refjs.configuration.options import ResolverKind
 from refjs.core.cluster.routes.events import PeerFound
 from refjs.core.types.units import MINUTE, SECOND, ServerId
 from refjs.testing.identities import account_key, account_token, operator_key, token, user_key, user_token

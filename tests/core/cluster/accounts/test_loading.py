@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from refjs.conf.options import ResolverKind
+from refjs.configuration.options import ResolverKind
 from refjs.core.types.units import SECOND
 from tests.core.cluster.accounts.operator_net import TRAVEL, OperatorNet
 

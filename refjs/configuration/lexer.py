@@ -11,7 +11,7 @@ import re
 from enum import Enum, unique
 from typing import Final, final
 
-from refjs.conf.scalars import (
+from refjs.configuration.scalars import (
     EndError,
     FaultError,
     read_block_string,
@@ -20,7 +20,7 @@ from refjs.conf.scalars import (
     read_string_value,
     reject_unterminated_string,
 )
-from refjs.conf.tokens import BLANKS, END, NEWLINES, SPACES, Kind, Text, Token, format_char_for_error
+from refjs.configuration.tokens import BLANKS, END, NEWLINES, SPACES, Kind, Text, Token, format_char_for_error
 
 _SEPARATORS: Final = ":="
 _PLAIN_KEY: Final = re.compile(f"[^{SPACES}:=\0]*")

@@ -7,8 +7,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from refjs.conf.options import JetStreamConfig, ServerOptions
-from refjs.conf.ports import ANY_HOST
+from refjs.configuration.options import JetStreamConfig, ServerOptions
+from refjs.configuration.ports import ANY_HOST
 from refjs.core.account.config import NO_LIMIT
 from refjs.core.engine.options import BrokerOptions, FlowLimits
 from refjs.core.engine.server_quota import REQUEST_QUEUE_LIMIT, JetStreamBounds

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from refjs.conf.tokens import BLANKS, END, NEWLINES, Kind, Text, Token, format_char_for_error
+from refjs.configuration.tokens import BLANKS, END, NEWLINES, Kind, Text, Token, format_char_for_error
 
 _END_OF_STRING: Final = frozenset(BLANKS + NEWLINES + ",;]}'" + END)
 _END_OF_NUMBER: Final = frozenset(BLANKS + NEWLINES + ",;}" + END)

@@ -10,7 +10,7 @@ import json
 from collections.abc import Iterator
 from typing import Final, assert_never
 
-from refjs.conf.values import Content, Date, Value
+from refjs.configuration.values import Content, Date, Value
 
 _ESCAPED: Final = {ord("<"): "\\u003c", ord(">"): "\\u003e", ord("&"): "\\u0026", 0x2028: "\\u2028", 0x2029: "\\u2029"}
 _LARGE: Final = 1e21

@@ -13,9 +13,9 @@ from collections.abc import Mapping
 from json import detect_encoding
 from typing import Final, NamedTuple, final
 
-from refjs.conf.lexer import tokenize
-from refjs.conf.tokens import Kind, Token
-from refjs.conf.values import ConfigError, Content, Date, Location, ScaledInteger, Value
+from refjs.configuration.lexer import tokenize
+from refjs.configuration.tokens import Kind, Token
+from refjs.configuration.values import ConfigError, Content, Date, Location, ScaledInteger, Value
 
 _SUFFIXES: Final = "kmgtpe"
 _DIGITS: Final = re.compile("[0-9]+")

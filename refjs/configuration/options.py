@@ -11,7 +11,7 @@ from dataclasses import field
 from enum import Enum, unique
 from typing import Final, NamedTuple, final
 
-from refjs.conf.ports import ANY_HOST, DEFAULT_PORT
+from refjs.configuration.ports import ANY_HOST, DEFAULT_PORT
 from refjs.core.account.config import NO_LIMIT, ConnectionType, Permissions, SecurityConfig
 from refjs.core.engine.server_quota import DEFAULT_BATCH_LIMITS, BatchLimits
 from refjs.core.lazy_dataclass import dataclass
