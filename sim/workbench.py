@@ -20,7 +20,7 @@ from refjs.core.types.units import SECOND, Nanos, Seq, ServerId
 from refjs.core.wire import client as wire
 from refjs.core.wire import headers
 from refjs.core.wire.client import ClientParser, MsgReceived
-from refjs.diagnosis.ack_mistakes import parse_ack_subject
+from refjs.explain_rules.ack_mistakes import parse_ack_subject
 from refjs.support.durations import Duration, nanoseconds
 from refjs.support.known_bugs import StreamUsage
 from refjs.support.release_names import NEWEST, parse_release

@@ -33,9 +33,9 @@ from refjs.core.types.units import Nanos, Subject
 from refjs.core.wire import encode, headers
 from refjs.core.wire.client import PING, ClientParser, MsgReceived, PingReceived
 from refjs.core.wire.operations import Connect, Operation, Pong
-from refjs.diagnosis import Recorder
-from refjs.diagnosis.phrases import backtick, printable
-from refjs.diagnosis.record import Decision, single_seq_ranges
+from refjs.explain_rules import Recorder
+from refjs.explain_rules.phrases import backtick, printable
+from refjs.explain_rules.record import Decision, single_seq_ranges
 from refjs.server.listen import at
 
 _CONTROL: Final = SUBJECT_PREFIX.encode()

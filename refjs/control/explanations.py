@@ -1,14 +1,14 @@
-"""The operations that answer questions from the record of a test server's decisions (``refjs.diagnosis``)."""
+"""The operations that answer questions from the record of a test server's decisions (``refjs.explain_rules``)."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from refjs import diagnosis as explaining
+from refjs import explain_rules as explaining
 from refjs.control.fields import ControlError, Json
-from refjs.diagnosis import Decision, Question, QuestionError, Recorder
-from refjs.diagnosis.answer import format_decision
-from refjs.diagnosis.overview import Selection, describe_test_server
+from refjs.explain_rules import Decision, Question, QuestionError, Recorder
+from refjs.explain_rules.answer import format_decision
+from refjs.explain_rules.overview import Selection, describe_test_server
 
 if TYPE_CHECKING:
     from refjs.control.sandbox import Sandbox

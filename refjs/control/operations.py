@@ -367,7 +367,7 @@ _SYMPTOMS: Final = (
     *("nothing-arrives", "arrives-twice", "comes-again", "everything-again"),
     *("missing", "not-removed", "publish-fails"),
 )
-"""The values of ``refjs.diagnosis.causes.Symptom``. Importing them would load the core into ``refjs ctl``."""
+"""The values of ``refjs.explain_rules.causes.Symptom``. Importing them would load the core into ``refjs ctl``."""
 _EXPLANATIONS: Final = (
     Operation(
         "explain",

@@ -38,7 +38,7 @@ from refjs.core.types.config import Placement, StorageKind
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos, ServerId
-from refjs.diagnosis import Recorder
+from refjs.explain_rules import Recorder
 from refjs.server.log.logs import Log
 from refjs.support.known_bugs import StreamUsage
 from refjs.support.release_names import NEWEST, list_missing_guarantees

@@ -17,10 +17,6 @@ from typing import Final
 from refjs.conform.connections.access import TargetError
 from refjs.conform.flags import add_login_and_tls_flags
 from refjs.core.types.units import SECOND, Nanos
-from refjs.diagnosis.answer import Question, QuestionError, check_question
-from refjs.diagnosis.causes import Symptom
-from refjs.diagnosis.phrases import describe_duration
-from refjs.diagnosis.record import Decision
 from refjs.explain.live import check_formats
 from refjs.explain.live.examination import (
     UNKNOWN,
@@ -34,6 +30,10 @@ from refjs.explain.live.memory import Memory
 from refjs.explain.live.monitoring import Monitoring
 from refjs.explain.live.reader import Settings
 from refjs.explain.live.target import Target, connect, connect_to_first, find_system_target, find_targets
+from refjs.explain_rules.answer import Question, QuestionError, check_question
+from refjs.explain_rules.causes import Symptom
+from refjs.explain_rules.phrases import describe_duration
+from refjs.explain_rules.record import Decision
 from refjs.support import vocabulary
 from refjs.support.durations import parse_duration_with_days
 from refjs.support.help_text import add_command

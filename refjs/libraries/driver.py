@@ -12,7 +12,7 @@ from typing import IO, Final, Literal, final
 
 import msgspec
 
-from refjs.diagnosis.phrases import printable
+from refjs.explain_rules.phrases import printable
 from refjs.libraries.record import FailedError, Harm, Transcript
 from refjs.libraries.scenarios import SuiteError, Workload
 from refjs.support.processes.supervisor import has_process_groups

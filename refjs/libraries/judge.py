@@ -9,7 +9,7 @@ import time
 from collections.abc import Sequence
 from typing import Final, final
 
-from refjs.diagnosis.phrases import printable
+from refjs.explain_rules.phrases import printable
 from refjs.libraries.driver import Event
 from refjs.libraries.record import FailedError, Harm, ReportedError
 from refjs.libraries.servers import CONSUMER, Server

@@ -7,7 +7,7 @@ from collections import deque
 from enum import StrEnum, unique
 from typing import Final, NamedTuple, final
 
-from refjs.diagnosis.phrases import printable
+from refjs.explain_rules.phrases import printable
 
 _LINES_KEPT: Final = 200
 _LINES_BEFORE_FAULT: Final = 50

@@ -11,7 +11,7 @@ from itertools import count
 from typing import Final, NamedTuple, final
 
 from refjs.control.actions import Action
-from refjs.diagnosis.phrases import printable
+from refjs.explain_rules.phrases import printable
 from refjs.libraries import judge
 from refjs.libraries.driver import Driver, Event
 from refjs.libraries.record import FailedError, Harm, Recovery, ReportedError, SkippedError, Transcript

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple, final
 from refjs.conform.running.run import Verdict
 from refjs.control.client import AsyncControl
 from refjs.control.local import LocalHub
-from refjs.diagnosis.phrases import printable
+from refjs.explain_rules.phrases import printable
 from refjs.libraries.driver import Driver, Event, list_extensions, start_driver
 from refjs.libraries.record import FailedError, Harm, Recovery, ReportedError, SkippedError, Transcript
 from refjs.libraries.scenarios import Scenario, SuiteError

@@ -18,7 +18,7 @@ from refjs.core.types.units import SECOND, Subject
 from refjs.core.wire import headers
 from refjs.core.wire.client import MsgReceived
 from refjs.core.wire.operations import Violation
-from refjs.diagnosis.phrases import printable
+from refjs.explain_rules.phrases import printable
 from refjs.libraries.record import FailedError, Harm, Transcript
 from refjs.libraries.servers import HOST, Server
 

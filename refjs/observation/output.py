@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from refjs.diagnosis.phrases import printable
+from refjs.explain_rules.phrases import printable
 
 _NOISE: Final = re.compile(r"\x1b\[[0-9;]*m| at 0x[0-9a-f]+")
 """Matches colours, and memory addresses, which would differ between two runs of one plan."""

@@ -18,8 +18,8 @@ from refjs.core.types.message import Message
 from refjs.core.types.steps import finish
 from refjs.core.types.units import SECOND, Nanos, Seq, Subject
 from refjs.core.wire import headers
-from refjs.diagnosis.ack_mistakes import AckSubject
-from refjs.diagnosis.phrases import printable
+from refjs.explain_rules.ack_mistakes import AckSubject
+from refjs.explain_rules.phrases import printable
 from refjs.observation.stalls import Conduct, Role, Silence
 
 _LOOK_EVERY: Final = SECOND // 2

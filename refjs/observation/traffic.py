@@ -17,8 +17,8 @@ from refjs.core.types.units import SECOND, Nanos
 from refjs.core.wire import headers
 from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.core.wire.parser import Parser
-from refjs.diagnosis.ack_mistakes import parse_ack_subject
-from refjs.diagnosis.phrases import printable
+from refjs.explain_rules.ack_mistakes import parse_ack_subject
+from refjs.explain_rules.phrases import printable
 from refjs.observation.readers import Readers, name_key_removal
 from refjs.observation.records import AppEvent
 

@@ -20,7 +20,7 @@ from refjs.core.jetstream.consumers import acks
 from refjs.core.types.message import Message
 from refjs.core.types.units import MILLISECOND, Nanos, Subject
 from refjs.core.wire import headers
-from refjs.diagnosis.phrases import printable
+from refjs.explain_rules.phrases import printable
 from refjs.observation.traffic import EVENTS_MAX, Journal, Traffic
 from refjs.programs.idle import LONG_SILENCE, QUIET, Activity
 from refjs.programs.plan import Moment, ProgramPlan

@@ -25,7 +25,7 @@ from weakref import WeakKeyDictionary
 
 from refjs.core.broker.broker import Broker
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
-from refjs.diagnosis.phrases import printable
+from refjs.explain_rules.phrases import printable
 from refjs.observation.output import clean_line
 from refjs.observation.stalls import Conduct
 from refjs.observation.traffic import Journal, Traffic

@@ -9,7 +9,7 @@ from typing import Any, Final, final
 from weakref import WeakSet
 
 from refjs.core.types.units import SECOND, Nanos
-from refjs.diagnosis.phrases import printable
+from refjs.explain_rules.phrases import printable
 from refjs.observation.stalls import Conduct, Role, Silence
 
 _SHUTDOWN: Final = 5 * SECOND

@@ -13,7 +13,7 @@ from refjs.core.types.units import Subject
 from refjs.core.wire import headers
 from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.core.wire.parser import Parser
-from refjs.diagnosis.ack_mistakes import parse_ack_subject
+from refjs.explain_rules.ack_mistakes import parse_ack_subject
 from sim.clients.session import Caller, no_responders
 from sim.deployments.deployment import Served
 from sim.histories.history import History

@@ -1,1 +1,1 @@
-"""Tests of ``refjs.diagnosis``."""
+"""Tests of ``refjs.explain_rules``."""

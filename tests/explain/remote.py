@@ -7,12 +7,12 @@ from typing import Any
 
 from refjs.conform.connections.link import Arrival, Link
 from refjs.core.types.units import SECOND, Nanos
-from refjs.diagnosis import Question
 from refjs.explain.live.examination import Report, answer_or_list_problems, listen_and_collect_facts
 from refjs.explain.live.live_facts import LiveFacts
 from refjs.explain.live.memory import Memory
 from refjs.explain.live.monitoring import Monitoring
 from refjs.explain.live.reader import Reader, Settings
+from refjs.explain_rules import Question
 from tests.explain.scene import Scene
 
 

@@ -9,7 +9,7 @@ from refjs.core.engine.options import BrokerOptions
 from refjs.core.wire import client as wire
 from refjs.core.wire import headers
 from refjs.core.wire.client import MsgReceived
-from refjs.diagnosis import Decision, Question, Recorder, explain
+from refjs.explain_rules import Decision, Question, Recorder, explain
 from refjs.testing.virtual import VirtualServer
 from tests.support.virtual_api import received
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from refjs.core.types.units import SECOND
-from refjs.diagnosis import Decision, Question, explain
-from refjs.diagnosis.facts import RECENT_MAX
+from refjs.explain_rules import Decision, Question, explain
+from refjs.explain_rules.facts import RECENT_MAX
 from tests.explain.remote import Remote
 from tests.explain.scene import Scene
 from tests.support.virtual_api import received

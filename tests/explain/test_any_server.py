@@ -11,15 +11,15 @@ from pathlib import Path
 
 import pytest
 
-import refjs.diagnosis
+import refjs.explain_rules
 from refjs.control import operations
 from refjs.core.account.config import Permissions, SecurityConfig, SubjectRule, UserConfig
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.types.units import SECOND
 from refjs.core.wire import client as wire
-from refjs.diagnosis import Question, QuestionError, explain
-from refjs.diagnosis.causes import RANKS, SEVERITIES, Symptom
-from refjs.diagnosis.fixes import format_command
+from refjs.explain_rules import Question, QuestionError, explain
+from refjs.explain_rules.causes import RANKS, SEVERITIES, Symptom
+from refjs.explain_rules.fixes import format_command
 from tests.explain.remote import Remote
 from tests.explain.scene import Scene
 from tests.support.virtual_api import received
@@ -316,7 +316,7 @@ def test_names_in_a_command_are_quoted_for_the_shell() -> None:
 
 def test_ranked_causes_and_offered_symptoms_exist() -> None:
     """A misspelt cause would never be reported."""
-    root, packages = Path(refjs.diagnosis.__file__).parents[1], ("diagnosis", "explain", "control")
+    root, packages = Path(refjs.explain_rules.__file__).parents[1], ("explain_rules", "explain", "control")
     files = [path for name in packages for path in (root / name).rglob("*.py") if path.stem != "causes"]
     code = "".join(path.read_text("utf-8") for path in files)
     causes = {*SEVERITIES, *(cause for ranks in RANKS.values() for cause in ranks)}

@@ -12,7 +12,7 @@ import refjs.explain
 from refjs.core.types.time_text import format_time
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.core.wire import client as wire
-from refjs.diagnosis import Question, QuestionError, Recorder, explain, overview, record, suspicious
+from refjs.explain_rules import Question, QuestionError, Recorder, explain, overview, record, suspicious
 from tests.explain.scene import Scene
 from tests.support.virtual_api import received
 
@@ -340,7 +340,7 @@ def test_every_cited_rule_exists() -> None:
     catalogue = "".join(page.read_text("utf-8") for page in (Path(__file__).parents[2] / "docs/spec").glob("*.md"))
     cited = {
         rule
-        for package in ("diagnosis", "explain")
+        for package in ("explain_rules", "explain")
         for path in (root / package).rglob("*.py")
         for rule in re.findall(r"\b[A-Z]{3}-[A-Z]+-\d{3}", path.read_text("utf-8"))
     }

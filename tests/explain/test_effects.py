@@ -7,10 +7,10 @@ import json
 import pytest
 
 from refjs.core.types.units import SECOND
-from refjs.diagnosis.about_consumers import ConsumerState
-from refjs.diagnosis.overview import Overview, Selection
 from refjs.explain.live.check_formats import format_for_nagios, format_for_prometheus
 from refjs.explain.live.live_facts import LiveFacts
+from refjs.explain_rules.about_consumers import ConsumerState
+from refjs.explain_rules.overview import Overview, Selection
 from tests.explain.remote import Remote
 from tests.explain.scene import Scene
 

@@ -17,11 +17,11 @@ from cryptography import x509
 
 from refjs.control import ControlError
 from refjs.core.types.units import SECOND
-from refjs.diagnosis import Question
 from refjs.explain.command import open_server_connections
 from refjs.explain.live.examination import answer_or_list_problems, listen_and_collect_facts
 from refjs.explain.live.memory import Memory
 from refjs.explain.live.page_source import PageSource
+from refjs.explain_rules import Question
 from refjs.testing import ClusterProcesses, RealServer, RefjsServer
 from refjs.testing.peer import ServerProcess
 from tests.explain.remote import Remote

@@ -6,7 +6,7 @@ Each docstring names the report. A name without an owner is a repository of nats
 from __future__ import annotations
 
 from refjs.core.types.units import MILLISECOND, SECOND
-from refjs.diagnosis import Question, Recorder, explain
+from refjs.explain_rules import Question, Recorder, explain
 from tests.explain.scene import Scene
 from tests.support.cluster_net import cluster
 from tests.support.virtual_api import received

@@ -13,7 +13,7 @@ from refjs.core.account.config import AccountConfig, Permissions, SecurityConfig
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.types.units import SECOND
 from refjs.core.wire import client as wire
-from refjs.diagnosis import Decision, Question, QuestionError, explain, suspicious
+from refjs.explain_rules import Decision, Question, QuestionError, explain, suspicious
 from tests.explain.scene import Scene
 from tests.support.waiting import flush_commands
 

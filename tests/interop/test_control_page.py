@@ -224,7 +224,7 @@ def test_huge_body_is_cut_at_a_stated_limit(
     server: Control, chromium: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The limit is lowered, so that the test needs no server with a higher ``max_payload``."""
-    monkeypatch.setattr(sys.modules["refjs.diagnosis.overview"], "SHOWN_BYTES_MAX", 2_000)
+    monkeypatch.setattr(sys.modules["refjs.explain_rules.overview"], "SHOWN_BYTES_MAX", 2_000)
     asyncio.run(publish(server.url, [b"x" * 2_001]))
     chromium.ask("location.hash = 'stream=BODIES&seq=1'")
     expect(chromium, "details", "Payload (2,001 bytes)Only the first 2,000 bytes are shown.")

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from refjs.diagnosis.phrases import printable
+from refjs.explain_rules.phrases import printable
 from refjs.support.terminal import escape_control_chars
 from refjs.support.wording import escape_non_printable
 from tests.support.texts import DECEPTIVE_TEXTS, PEOPLES_TEXTS

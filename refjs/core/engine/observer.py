@@ -1,4 +1,4 @@
-"""The interface through which the core reports what it does, so that ``refjs.diagnosis`` can explain it afterwards.
+"""The interface through which the core reports what it does, so that ``refjs.explain_rules`` can explain it afterwards.
 
 A server has no observer unless its driver sets ``Router.observer``, ``Router.witness`` or ``Engine.on_entry_applied``.
 An observer must not change any object that it receives, so a server behaves the same with and without an observer.

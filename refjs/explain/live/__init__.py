@@ -1,1 +1,1 @@
-"""``refjs explain``: reads facts from any JetStream server, for the rules of ``refjs.diagnosis``."""
+"""``refjs explain``: reads facts from any JetStream server, for the rules of ``refjs.explain_rules``."""

@@ -10,11 +10,11 @@ from collections.abc import Callable, Collection, Iterable
 from typing import Final, final
 
 from refjs.core.types.units import SECOND, Nanos
-from refjs.diagnosis.facts import Replicas
-from refjs.diagnosis.phrases import backtick, describe_duration, join_first_few
-from refjs.diagnosis.record import Decision
 from refjs.explain.live.fields import Fields
 from refjs.explain.live.reader import Read, Reader
+from refjs.explain_rules.facts import Replicas
+from refjs.explain_rules.phrases import backtick, describe_duration, join_first_few
+from refjs.explain_rules.record import Decision
 
 _SILENCE: Final = 3 * SECOND
 """A follower answers a heartbeat every second. A server is silent after missing three."""

@@ -6,10 +6,10 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import Final
 
-from refjs.diagnosis.answer import QuestionError
-from refjs.diagnosis.causes import Severity
 from refjs.explain.live.examination import STATUSES, UNKNOWN, Report, UsageError
 from refjs.explain.live.reader import UnreachableError
+from refjs.explain_rules.answer import QuestionError
+from refjs.explain_rules.causes import Severity
 from refjs.support.terminal import escape_control_chars
 
 _WRONG_USAGE: Final = 2

@@ -11,16 +11,16 @@ from typing import Final, NamedTuple
 
 from refjs.conform.connections.access import TargetError
 from refjs.core.types.units import SECOND, Nanos
-from refjs.diagnosis.about_origins import find_domain
-from refjs.diagnosis.answer import Explanation, Question, QuestionError, answer_question, format_decision
-from refjs.diagnosis.effects import group_problems, group_reasons
-from refjs.diagnosis.facts import StreamFacts, UnseenError
-from refjs.diagnosis.phrases import backtick, join_first_few
-from refjs.diagnosis.problems import dedupe_and_add_fix_commands, find_problems
 from refjs.explain.live.listener import Listener
 from refjs.explain.live.live_facts import LiveFacts
 from refjs.explain.live.memory import Memory
 from refjs.explain.live.monitoring import Monitoring
+from refjs.explain_rules.about_origins import find_domain
+from refjs.explain_rules.answer import Explanation, Question, QuestionError, answer_question, format_decision
+from refjs.explain_rules.effects import group_problems, group_reasons
+from refjs.explain_rules.facts import StreamFacts, UnseenError
+from refjs.explain_rules.phrases import backtick, join_first_few
+from refjs.explain_rules.problems import dedupe_and_add_fix_commands, find_problems
 from refjs.support.wording import format_count
 
 STATUSES: Final = ("ok", "warning", "critical", "unknown")

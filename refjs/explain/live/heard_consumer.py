@@ -12,14 +12,14 @@ from refjs.core.types.config import ConsumerConfig
 from refjs.core.types.time_text import format_duration
 from refjs.core.types.units import Seq
 from refjs.core.wire.client import MsgReceived
-from refjs.diagnosis import ack_mistakes, advice, consumer_log
-from refjs.diagnosis.advice import ACK_SOONER
-from refjs.diagnosis.causes import Severity
-from refjs.diagnosis.fixes import format_command
-from refjs.diagnosis.phrases import backtick, describe_duration, printable
-from refjs.diagnosis.record import Decision, single_seq_ranges
 from refjs.explain.live.fields import Fields
 from refjs.explain.live.live_facts import LiveFacts
+from refjs.explain_rules import ack_mistakes, advice, consumer_log
+from refjs.explain_rules.advice import ACK_SOONER
+from refjs.explain_rules.causes import Severity
+from refjs.explain_rules.fixes import format_command
+from refjs.explain_rules.phrases import backtick, describe_duration, printable
+from refjs.explain_rules.record import Decision, single_seq_ranges
 
 
 @final

@@ -7,12 +7,12 @@ from typing import Final, final
 
 from refjs.core.wire import headers
 from refjs.core.wire.client import MsgReceived
-from refjs.diagnosis import advice
-from refjs.diagnosis.causes import Severity
-from refjs.diagnosis.facts import StreamFacts, UnseenError
-from refjs.diagnosis.phrases import backtick, describe_duration, printable
-from refjs.diagnosis.record import Decision
 from refjs.explain.live.live_facts import LiveFacts
+from refjs.explain_rules import advice
+from refjs.explain_rules.causes import Severity
+from refjs.explain_rules.facts import StreamFacts, UnseenError
+from refjs.explain_rules.phrases import backtick, describe_duration, printable
+from refjs.explain_rules.record import Decision
 
 _EXPECTATIONS: Final = (
     b"Nats-Expected-Last-Subject-Sequence",

@@ -14,18 +14,18 @@ from typing import Final, final
 from refjs.core.subject.grammar import patterns_overlap
 from refjs.core.types.config import AckPolicy, ConsumerConfig
 from refjs.core.wire.client import MsgReceived
-from refjs.diagnosis import advice, consumer_log
-from refjs.diagnosis.causes import Severity
-from refjs.diagnosis.client_log import PROBES, parse_stream_and_consumer
-from refjs.diagnosis.facts import StreamFacts, UnseenError
-from refjs.diagnosis.phrases import backtick, join_first_few, printable
-from refjs.diagnosis.record import Decision, single_seq_ranges
 from refjs.explain.live.fields import Fields
 from refjs.explain.live.heard_consumer import HeardConsumer
 from refjs.explain.live.heard_publishes import HeardPublishes
 from refjs.explain.live.live_facts import LiveFacts
 from refjs.explain.live.reader import API, CLIENT_NAME, is_single_literal_token
 from refjs.explain.live.server_rules import label_client
+from refjs.explain_rules import advice, consumer_log
+from refjs.explain_rules.causes import Severity
+from refjs.explain_rules.client_log import PROBES, parse_stream_and_consumer
+from refjs.explain_rules.facts import StreamFacts, UnseenError
+from refjs.explain_rules.phrases import backtick, join_first_few, printable
+from refjs.explain_rules.record import Decision, single_seq_ranges
 from refjs.support.wording import format_count
 
 _ALREADY_EXISTS: Final = (10013, 10058, 10148)

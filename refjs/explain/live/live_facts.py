@@ -13,22 +13,6 @@ from typing import Final, NamedTuple, final
 from refjs.core.subject.grammar import matches
 from refjs.core.types.config import StreamConfig, StreamSource
 from refjs.core.types.units import SECOND, Nanos, Seq
-from refjs.diagnosis.about_blockers import has_stood_still
-from refjs.diagnosis.about_origins import find_domain, list_origin_filters
-from refjs.diagnosis.about_repeats import count_lifetime_repeats
-from refjs.diagnosis.facts import (
-    ClientCounts,
-    ConsumerFacts,
-    Facts,
-    MessageFacts,
-    OriginProbe,
-    SlowClient,
-    StreamFacts,
-    Subscription,
-    UnseenError,
-)
-from refjs.diagnosis.phrases import backtick, join_first_few, printable
-from refjs.diagnosis.record import Decision, Record
 from refjs.explain.live import server_rules
 from refjs.explain.live.census import Census
 from refjs.explain.live.fields import Fields
@@ -47,6 +31,22 @@ from refjs.explain.live.reader import (
     RequestError,
 )
 from refjs.explain.live.second_look import NOT_FOUND, Names, await_leaders, lacks_leader
+from refjs.explain_rules.about_blockers import has_stood_still
+from refjs.explain_rules.about_origins import find_domain, list_origin_filters
+from refjs.explain_rules.about_repeats import count_lifetime_repeats
+from refjs.explain_rules.facts import (
+    ClientCounts,
+    ConsumerFacts,
+    Facts,
+    MessageFacts,
+    OriginProbe,
+    SlowClient,
+    StreamFacts,
+    Subscription,
+    UnseenError,
+)
+from refjs.explain_rules.phrases import backtick, join_first_few, printable
+from refjs.explain_rules.record import Decision, Record
 
 _MESSAGES_MAX: Final = 2_000
 _BYTES_MAX: Final = 64 << 20

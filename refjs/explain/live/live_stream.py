@@ -8,8 +8,13 @@ from typing import Final, Protocol, final
 
 from refjs.core.types.config import ConsumerConfig, StreamConfig
 from refjs.core.types.units import Nanos, Seq
-from refjs.diagnosis.causes import Severity
-from refjs.diagnosis.facts import (
+from refjs.explain.live.census import Census
+from refjs.explain.live.fields import Fields
+from refjs.explain.live.memory import Memory
+from refjs.explain.live.reader import Read
+from refjs.explain.live.second_look import Names, lacks_leader, read_origin
+from refjs.explain_rules.causes import Severity
+from refjs.explain_rules.facts import (
     FIRST_ELECTION,
     ConsumerFacts,
     Contents,
@@ -18,14 +23,9 @@ from refjs.diagnosis.facts import (
     StreamFacts,
     UnseenError,
 )
-from refjs.diagnosis.phrases import backtick, printable
-from refjs.diagnosis.record import Decision
-from refjs.diagnosis.servers import advise_for_stated_reason, explain_lost_quorum
-from refjs.explain.live.census import Census
-from refjs.explain.live.fields import Fields
-from refjs.explain.live.memory import Memory
-from refjs.explain.live.reader import Read
-from refjs.explain.live.second_look import Names, lacks_leader, read_origin
+from refjs.explain_rules.phrases import backtick, printable
+from refjs.explain_rules.record import Decision
+from refjs.explain_rules.servers import advise_for_stated_reason, explain_lost_quorum
 
 _SUBJECTS_MAX: Final = 10_000
 """Listing more subjects than this would be too much work for a production server."""

@@ -16,11 +16,11 @@ from refjs.conform.connections.access import Address
 from refjs.core.types.config import StreamConfig
 from refjs.core.types.units import Nanos, Seq
 from refjs.core.wire.client import MsgReceived
-from refjs.diagnosis import about_losses
-from refjs.diagnosis.facts import ConsumerFacts, StreamFacts
-from refjs.diagnosis.record import Decision
 from refjs.explain.live.fields import Fields
 from refjs.explain.live.reader import Reader
+from refjs.explain_rules import about_losses
+from refjs.explain_rules.facts import ConsumerFacts, StreamFacts
+from refjs.explain_rules.record import Decision
 
 _ANNOUNCED_MAX: Final = 32
 

@@ -17,11 +17,11 @@ from refjs.conform.connections.access import TargetError
 from refjs.conform.connections.link import describe_connection_error
 from refjs.conform.connections.redaction import redact_url
 from refjs.core.types.units import SECOND
-from refjs.diagnosis.phrases import printable
 from refjs.explain.live.fields import Fields
 from refjs.explain.live.memory import Memory
 from refjs.explain.live.reader import OutOfTimeError, Read, Reader, RequestError
 from refjs.explain.live.transport import Route
+from refjs.explain_rules.phrases import printable
 
 _PAGE_MAX: Final = 64 << 20
 _CLOSED: Final = 1

@@ -8,11 +8,11 @@ from dataclasses import dataclass
 from typing import Final, final
 
 from refjs.core.types.units import SECOND, Nanos
-from refjs.diagnosis.about_origins import STANDSTILL, find_backlog
-from refjs.diagnosis.facts import Facts, Origin, StreamFacts, UnseenError
 from refjs.explain.live.fields import Fields
 from refjs.explain.live.reader import Reader
 from refjs.explain.live.second_look import Names, poll_infos, read_origin
+from refjs.explain_rules.about_origins import STANDSTILL, find_backlog
+from refjs.explain_rules.facts import Facts, Origin, StreamFacts, UnseenError
 
 _WATCH: Final = STANDSTILL + SECOND
 _JITTER: Final = SECOND // 4

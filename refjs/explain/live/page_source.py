@@ -14,14 +14,14 @@ from refjs.control.fields import ControlError, Json
 from refjs.control.operations import OPERATIONS
 from refjs.core.types.time_text import format_time
 from refjs.core.types.units import MILLISECOND
-from refjs.diagnosis.answer import Question, QuestionError
-from refjs.diagnosis.overview import LISTED_MAX, Overview, Selection
-from refjs.diagnosis.record import Decision
 from refjs.explain.live.census import Census
 from refjs.explain.live.examination import answer_or_list_problems, describe_target, list_unexamined
 from refjs.explain.live.live_facts import LiveFacts
 from refjs.explain.live.monitoring import Monitoring
 from refjs.explain.live.server_rules import label_client
+from refjs.explain_rules.answer import Question, QuestionError
+from refjs.explain_rules.overview import LISTED_MAX, Overview, Selection
+from refjs.explain_rules.record import Decision
 
 _INTERVAL_SECONDS: Final = 5
 """The shortest time between two examinations, or between two attempts to connect."""

@@ -14,8 +14,8 @@ from refjs.conform.connections.access import TargetError
 from refjs.conform.connections.link import Link
 from refjs.core.types.units import SECOND, Nanos
 from refjs.core.wire import client as wire
-from refjs.diagnosis.phrases import backtick, describe_duration, printable
 from refjs.explain.live.fields import Fields
+from refjs.explain_rules.phrases import backtick, describe_duration, printable
 
 CLIENT_NAME: Final = "refjs explain"
 API: Final = "$JS.API"

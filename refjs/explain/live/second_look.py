@@ -11,9 +11,9 @@ from typing import Final
 
 from refjs.core.types.config import StreamSource
 from refjs.core.types.units import SECOND, Nanos
-from refjs.diagnosis.facts import Origin
 from refjs.explain.live.fields import Fields
 from refjs.explain.live.reader import Read, Reader, RequestError
+from refjs.explain_rules.facts import Origin
 
 NOT_FOUND: Final = (10014, 10037, 10059)
 """The error codes for a consumer, a message and a stream that do not exist."""

@@ -10,8 +10,8 @@ from typing import Final
 
 from refjs.conform.connections.access import TargetError
 from refjs.conform.connections.redaction import JWT, SEED
-from refjs.diagnosis.phrases import backtick, printable
 from refjs.explain.live.fields import Fields
+from refjs.explain_rules.phrases import backtick, printable
 from refjs.support.input_files import read_input_file
 
 _REFERENCE: Final = re.compile(

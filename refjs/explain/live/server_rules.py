@@ -7,13 +7,13 @@ from typing import Final, NamedTuple
 
 from refjs.core.types.config import StorageKind
 from refjs.core.types.units import SECOND, Nanos
-from refjs.diagnosis import advice, fixes
-from refjs.diagnosis.about_blockers import PATIENCE
-from refjs.diagnosis.causes import Severity
-from refjs.diagnosis.facts import SlowClient, StreamFacts
-from refjs.diagnosis.phrases import backtick, printable
-from refjs.diagnosis.record import Decision
 from refjs.explain.live.fields import Fields
+from refjs.explain_rules import advice, fixes
+from refjs.explain_rules.about_blockers import PATIENCE
+from refjs.explain_rules.causes import Severity
+from refjs.explain_rules.facts import SlowClient, StreamFacts
+from refjs.explain_rules.phrases import backtick, printable
+from refjs.explain_rules.record import Decision
 
 _NEARLY_FULL: Final = 0.95
 _ENOUGH_ROOM: Final = 0.8

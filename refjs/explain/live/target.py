@@ -24,11 +24,11 @@ from refjs.conform.connections.access import (
 from refjs.conform.connections.redaction import JWT, SEED, redact_url
 from refjs.conform.language import json_file
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
-from refjs.diagnosis.phrases import backtick, printable
 from refjs.explain.live import secret_stores
 from refjs.explain.live.fields import Fields
 from refjs.explain.live.reader import API, Reader, Settings, is_single_literal_token
 from refjs.explain.live.transport import ClientLink, Route
+from refjs.explain_rules.phrases import backtick, printable
 from refjs.support.durations import parse_duration_with_days
 
 type _Values = dict[str, str]

@@ -23,9 +23,9 @@ from refjs.conform.connections.access import TargetError
 from refjs.control.fields import ControlError, Json
 from refjs.control.http import HttpApi
 from refjs.control.operations import PAGE_PATH
-from refjs.diagnosis.answer import Question
 from refjs.explain.live.fields import Fields
 from refjs.explain.live.page_source import PageSource
+from refjs.explain_rules.answer import Question
 from refjs.server.listen import ListenError, StartError, bind, open_port
 from refjs.server.monitor import Reply
 from refjs.server.monitor_http import serve_connection

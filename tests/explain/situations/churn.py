@@ -16,11 +16,11 @@ import nats
 from nats.js.api import StreamSource
 
 from refjs.core.types.units import SECOND
-from refjs.diagnosis import Question
 from refjs.explain import command
 from refjs.explain.live.examination import Report, answer_or_list_problems
 from refjs.explain.live.live_facts import LiveFacts
 from refjs.explain.live.memory import Memory
+from refjs.explain_rules import Question
 from tests.explain.situations.deployment import REFJS, Deployment, login_url, parse_flags, retry
 
 

@@ -19,10 +19,10 @@ import nats
 from nats.aio.client import Client
 from nats.js import JetStreamContext
 
-from refjs.diagnosis import Question
 from refjs.explain import command
 from refjs.explain.live.examination import Report, answer_or_list_problems, listen_and_collect_facts
 from refjs.explain.live.live_facts import LiveFacts, Observer
+from refjs.explain_rules import Question
 from refjs.support.processes.cluster_wiring import ClusterWiring
 from refjs.testing import ClusterProcesses, RealServer, RefjsServer
 from refjs.testing.peer import ServerProcess

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 import nats
 from nats.js.api import ExternalStream, StreamSource
 
-from refjs.diagnosis import Question
+from refjs.explain_rules import Question
 from tests.explain.situations.deployment import (
     Deployment,
     close_quietly,

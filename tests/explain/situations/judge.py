@@ -9,8 +9,8 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import NamedTuple
 
-from refjs.diagnosis import Decision
 from refjs.explain.live.examination import Report
+from refjs.explain_rules import Decision
 from tests.explain.situations.deployment import Deployment, run_suggested_command
 from tests.explain.situations.faults import Injected, Kind
 

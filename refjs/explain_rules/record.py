@@ -15,7 +15,7 @@ from typing import Final, final
 from refjs.core.types.config import ConsumerConfig
 from refjs.core.types.time_text import format_time
 from refjs.core.types.units import Nanos, Seq
-from refjs.diagnosis.causes import SEVERITIES, Severity
+from refjs.explain_rules.causes import SEVERITIES, Severity
 
 ROUTINE_MAX: Final = 50_000
 """The number of routine decisions to keep: stored messages, deliveries, acks and removals by a limit."""

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.diagnosis.answer import Question, answer_question
-from refjs.diagnosis.problems import find_problems, list_subjects_without_receiver
-from refjs.diagnosis.record import Decision
-from refjs.diagnosis.recorded_facts import RecordedFacts
-from refjs.diagnosis.recorder import Recorder
+from refjs.explain_rules.answer import Question, answer_question
+from refjs.explain_rules.problems import find_problems, list_subjects_without_receiver
+from refjs.explain_rules.record import Decision
+from refjs.explain_rules.recorded_facts import RecordedFacts
+from refjs.explain_rules.recorder import Recorder
 
 _UNREMARKABLE: Final = frozenset(
     {"retained", "caught_up", "delivering", "shared", "removed_by_consumed", "removed_by_rollup", "never_stored"}

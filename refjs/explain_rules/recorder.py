@@ -12,11 +12,11 @@ from refjs.core.engine.observer import Change
 from refjs.core.types.message import Message
 from refjs.core.types.units import Nanos
 from refjs.core.wire.operations import Operation
-from refjs.diagnosis.client_log import ClientLog
-from refjs.diagnosis.phrases import backtick, join_first_few
-from refjs.diagnosis.record import Decision, Record
-from refjs.diagnosis.servers import Servers
-from refjs.diagnosis.stream_log import StreamLog
+from refjs.explain_rules.client_log import ClientLog
+from refjs.explain_rules.phrases import backtick, join_first_few
+from refjs.explain_rules.record import Decision, Record
+from refjs.explain_rules.servers import Servers
+from refjs.explain_rules.stream_log import StreamLog
 
 
 @final

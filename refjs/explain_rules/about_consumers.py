@@ -9,14 +9,14 @@ from refjs.core.subject.grammar import matches
 from refjs.core.types.config import AckPolicy, DeliverPolicy, Retention
 from refjs.core.types.time_text import format_time
 from refjs.core.types.units import Seq
-from refjs.diagnosis import about_repeats, consumer_log
-from refjs.diagnosis.about_blockers import Blockers
-from refjs.diagnosis.about_removals import infer_removal_reason
-from refjs.diagnosis.causes import Severity
-from refjs.diagnosis.facts import FIRST_ELECTION, ConsumerFacts, Facts, StreamFacts, Unacked, collect_rule_findings
-from refjs.diagnosis.phrases import backtick, describe_duration, join_first_few, printable
-from refjs.diagnosis.record import CONSUMER_CREATED, Decision, decisions_since_creation
-from refjs.diagnosis.servers import advise_for_stated_reason
+from refjs.explain_rules import about_repeats, consumer_log
+from refjs.explain_rules.about_blockers import Blockers
+from refjs.explain_rules.about_removals import infer_removal_reason
+from refjs.explain_rules.causes import Severity
+from refjs.explain_rules.facts import FIRST_ELECTION, ConsumerFacts, Facts, StreamFacts, Unacked, collect_rule_findings
+from refjs.explain_rules.phrases import backtick, describe_duration, join_first_few, printable
+from refjs.explain_rules.record import CONSUMER_CREATED, Decision, decisions_since_creation
+from refjs.explain_rules.servers import advise_for_stated_reason
 from refjs.support.wording import format_count
 
 _NOTEWORTHY: Final = (

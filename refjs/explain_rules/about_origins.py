@@ -11,13 +11,13 @@ from refjs.core.subject.grammar import patterns_overlap
 from refjs.core.types.config import Retention, StreamSource
 from refjs.core.types.units import SECOND, Seq
 from refjs.core.wire import headers
-from refjs.diagnosis import fixes
-from refjs.diagnosis.about_blockers import PATIENCE
-from refjs.diagnosis.about_publishes import explain_full_stream
-from refjs.diagnosis.causes import Severity
-from refjs.diagnosis.facts import Facts, MessageFacts, Origin, OriginProbe, StreamFacts, UnseenError
-from refjs.diagnosis.phrases import backtick, describe_duration, join_first_few, printable
-from refjs.diagnosis.record import Decision
+from refjs.explain_rules import fixes
+from refjs.explain_rules.about_blockers import PATIENCE
+from refjs.explain_rules.about_publishes import explain_full_stream
+from refjs.explain_rules.causes import Severity
+from refjs.explain_rules.facts import Facts, MessageFacts, Origin, OriginProbe, StreamFacts, UnseenError
+from refjs.explain_rules.phrases import backtick, describe_duration, join_first_few, printable
+from refjs.explain_rules.record import Decision
 from refjs.support.wording import format_count
 
 _DOMAIN_API: Final = re.compile(r"\$JS\.([^.]+)\.API")

@@ -11,9 +11,9 @@ from typing import Final, NamedTuple
 from refjs.core.types.config import Retention, StreamConfig, StreamSource
 from refjs.core.types.time_text import format_duration
 from refjs.core.types.units import SECOND, Nanos
-from refjs.diagnosis.facts import ConsumerFacts, Facts, StreamFacts, UnseenError
-from refjs.diagnosis.phrases import backtick
-from refjs.diagnosis.record import Decision
+from refjs.explain_rules.facts import ConsumerFacts, Facts, StreamFacts, UnseenError
+from refjs.explain_rules.phrases import backtick
+from refjs.explain_rules.record import Decision
 from refjs.support.wording import escape_non_printable
 
 _HISTORY_MAX: Final = 64

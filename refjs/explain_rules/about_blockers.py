@@ -16,11 +16,11 @@ from typing import Final, final
 
 from refjs.core.types.config import AckPolicy, PriorityPolicy, ReplayPolicy
 from refjs.core.types.units import SECOND, Nanos, Seq
-from refjs.diagnosis import fixes
-from refjs.diagnosis.causes import Severity
-from refjs.diagnosis.facts import ConsumerFacts, Facts, StreamFacts, UnseenError
-from refjs.diagnosis.phrases import backtick, describe_duration, join_first_few
-from refjs.diagnosis.record import Decision, Delivery
+from refjs.explain_rules import fixes
+from refjs.explain_rules.causes import Severity
+from refjs.explain_rules.facts import ConsumerFacts, Facts, StreamFacts, UnseenError
+from refjs.explain_rules.phrases import backtick, describe_duration, join_first_few
+from refjs.explain_rules.record import Decision, Delivery
 from refjs.support.wording import format_count
 
 PATIENCE: Final = 30 * SECOND

@@ -8,13 +8,13 @@ from functools import partial
 from typing import Final
 
 from refjs.core.types.units import Seq
-from refjs.diagnosis import about_publishes, about_removals, about_repeats, about_streams, fixes, stream_kinds
-from refjs.diagnosis.about_blockers import PATIENCE
-from refjs.diagnosis.about_consumers import ConsumerState
-from refjs.diagnosis.about_subjects import explain_subject
-from refjs.diagnosis.advice import fit_advice_to_consumer
-from refjs.diagnosis.facts import Facts, StreamFacts, UnseenError, collect_rule_findings
-from refjs.diagnosis.record import CONSUMER_ENDED, Decision
+from refjs.explain_rules import about_publishes, about_removals, about_repeats, about_streams, fixes, stream_kinds
+from refjs.explain_rules.about_blockers import PATIENCE
+from refjs.explain_rules.about_consumers import ConsumerState
+from refjs.explain_rules.about_subjects import explain_subject
+from refjs.explain_rules.advice import fit_advice_to_consumer
+from refjs.explain_rules.facts import Facts, StreamFacts, UnseenError, collect_rule_findings
+from refjs.explain_rules.record import CONSUMER_ENDED, Decision
 
 _CONSUMERS_MAX: Final = 50
 """The number of a stream's consumers that are examined for their backlog, and again for their missing acks."""

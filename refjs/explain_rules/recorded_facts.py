@@ -11,7 +11,7 @@ from refjs.core.account.config import GLOBAL, SecurityConfig
 from refjs.core.jetstream.consumers.push_delivery import PushDelivery
 from refjs.core.stream.search import find_next_message, last_matching_message
 from refjs.core.types.steps import finish
-from refjs.diagnosis.facts import (
+from refjs.explain_rules.facts import (
     ConsumerFacts,
     Contents,
     Facts,
@@ -23,15 +23,15 @@ from refjs.diagnosis.facts import (
     Unacked,
     UnseenError,
 )
-from refjs.diagnosis.servers import Servers, StreamView, list_reachable_peers
+from refjs.explain_rules.servers import Servers, StreamView, list_reachable_peers
 
 if TYPE_CHECKING:
     from refjs.core.consumer.consumer import Consumer
     from refjs.core.jetstream.streams.stream_host import StreamHost
     from refjs.core.types.message import StoredMessage
     from refjs.core.types.units import Nanos, Seq
-    from refjs.diagnosis.record import ClientKey, Decision, Record
-    from refjs.diagnosis.recorder import Recorder
+    from refjs.explain_rules.record import ClientKey, Decision, Record
+    from refjs.explain_rules.recorder import Recorder
 
 
 @final

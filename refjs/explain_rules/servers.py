@@ -6,8 +6,8 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, NamedTuple, final
 
 from refjs.core.broker.broker import Broker
-from refjs.diagnosis.phrases import backtick, client_label, join_first_few
-from refjs.diagnosis.record import ClientKey, Decision
+from refjs.explain_rules.phrases import backtick, client_label, join_first_few
+from refjs.explain_rules.record import ClientKey, Decision
 from refjs.support.wording import format_count
 
 if TYPE_CHECKING:

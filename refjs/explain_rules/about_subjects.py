@@ -7,11 +7,11 @@ from dataclasses import replace
 from typing import Final
 
 from refjs.core.subject.grammar import matches, patterns_overlap
-from refjs.diagnosis.about_streams import explain_message, explain_missing_stream
-from refjs.diagnosis.causes import Severity
-from refjs.diagnosis.facts import Facts, StreamFacts, Subscription, UnseenError
-from refjs.diagnosis.phrases import backtick, join_first_few, printable
-from refjs.diagnosis.record import Decision, Publication
+from refjs.explain_rules.about_streams import explain_message, explain_missing_stream
+from refjs.explain_rules.causes import Severity
+from refjs.explain_rules.facts import Facts, StreamFacts, Subscription, UnseenError
+from refjs.explain_rules.phrases import backtick, join_first_few, printable
+from refjs.explain_rules.record import Decision, Publication
 
 _OTHER_ACCOUNT: Final = "PRO-ACC-002"
 _REFUSALS: Final = (

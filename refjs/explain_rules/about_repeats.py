@@ -10,14 +10,14 @@ from refjs.core.subject.grammar import patterns_overlap
 from refjs.core.types.config import DeliverPolicy, Retention
 from refjs.core.types.units import Nanos, Seq
 from refjs.core.wire import headers
-from refjs.diagnosis.about_blockers import has_stood_still
-from refjs.diagnosis.advice import ACK_SOONER, advice_for_nak
-from refjs.diagnosis.causes import Severity
-from refjs.diagnosis.client_log import find_misspelled_headers
-from refjs.diagnosis.facts import ConsumerFacts, Facts, MessageFacts, StreamFacts
-from refjs.diagnosis.fixes import duplicate_window_command
-from refjs.diagnosis.phrases import backtick, describe_duration, join_first_few
-from refjs.diagnosis.record import CONSUMER_CREATED, CONSUMER_ENDED, Decision
+from refjs.explain_rules.about_blockers import has_stood_still
+from refjs.explain_rules.advice import ACK_SOONER, advice_for_nak
+from refjs.explain_rules.causes import Severity
+from refjs.explain_rules.client_log import find_misspelled_headers
+from refjs.explain_rules.facts import ConsumerFacts, Facts, MessageFacts, StreamFacts
+from refjs.explain_rules.fixes import duplicate_window_command
+from refjs.explain_rules.phrases import backtick, describe_duration, join_first_few
+from refjs.explain_rules.record import CONSUMER_CREATED, CONSUMER_ENDED, Decision
 from refjs.support.wording import format_count
 
 _KEEP_POSITION: Final = "Use one durable consumer with a fixed name and no `inactive_threshold`, and do not delete it."

@@ -15,13 +15,13 @@ from typing import Final, NamedTuple, final
 from refjs.core.api_json.config_json import consumer_config_json, stream_config_json
 from refjs.core.types.time_text import format_time
 from refjs.core.wire import headers
-from refjs.diagnosis.effects import group_problems
-from refjs.diagnosis.facts import ConsumerFacts, Facts, MessageFacts, StreamFacts, UnseenError
-from refjs.diagnosis.phrases import TEXT_MAX, client_label, printable
-from refjs.diagnosis.problems import dedupe_and_add_fix_commands, find_problems
-from refjs.diagnosis.record import Decision, list_with_effects
-from refjs.diagnosis.recorded_facts import RecordedFacts
-from refjs.diagnosis.recorder import Recorder
+from refjs.explain_rules.effects import group_problems
+from refjs.explain_rules.facts import ConsumerFacts, Facts, MessageFacts, StreamFacts, UnseenError
+from refjs.explain_rules.phrases import TEXT_MAX, client_label, printable
+from refjs.explain_rules.problems import dedupe_and_add_fix_commands, find_problems
+from refjs.explain_rules.record import Decision, list_with_effects
+from refjs.explain_rules.recorded_facts import RecordedFacts
+from refjs.explain_rules.recorder import Recorder
 from refjs.support.wording import escape_non_printable
 
 LISTED_MAX: Final = 200

@@ -5,10 +5,10 @@ A ``Recorder`` observes one server or the servers of one cluster, and keeps a bo
 only ``facts.Facts``, so ``refjs.explain.live`` applies them to any other server.
 """
 
-from refjs.diagnosis.answer import Explanation, Question, QuestionError, explain
-from refjs.diagnosis.failed_test import suspicious
-from refjs.diagnosis.overview import overview
-from refjs.diagnosis.record import Decision
-from refjs.diagnosis.recorder import Recorder
+from refjs.explain_rules.answer import Explanation, Question, QuestionError, explain
+from refjs.explain_rules.failed_test import suspicious
+from refjs.explain_rules.overview import overview
+from refjs.explain_rules.record import Decision
+from refjs.explain_rules.recorder import Recorder
 
 __all__ = ["Decision", "Explanation", "Question", "QuestionError", "Recorder", "explain", "overview", "suspicious"]

@@ -9,14 +9,14 @@ from typing import Final
 
 from refjs.core.types.config import StorageKind
 from refjs.core.types.units import Seq
-from refjs.diagnosis.about_consumers import ConsumerState
-from refjs.diagnosis.about_origins import explain_stalled_sourcing
-from refjs.diagnosis.about_publishes import explain_full_stream
-from refjs.diagnosis.about_removals import explain_retention, infer_removal_reason
-from refjs.diagnosis.about_repeats import explain_reused_id
-from refjs.diagnosis.facts import Facts, StreamFacts, UnseenError, collect_rule_findings
-from refjs.diagnosis.phrases import backtick, join_first_few
-from refjs.diagnosis.record import Decision
+from refjs.explain_rules.about_consumers import ConsumerState
+from refjs.explain_rules.about_origins import explain_stalled_sourcing
+from refjs.explain_rules.about_publishes import explain_full_stream
+from refjs.explain_rules.about_removals import explain_retention, infer_removal_reason
+from refjs.explain_rules.about_repeats import explain_reused_id
+from refjs.explain_rules.facts import Facts, StreamFacts, UnseenError, collect_rule_findings
+from refjs.explain_rules.phrases import backtick, join_first_few
+from refjs.explain_rules.record import Decision
 from refjs.support.wording import format_count
 
 _CONSUMERS_MAX: Final = 20

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from refjs.core.types.config import Discard
 from refjs.core.wire import headers
-from refjs.diagnosis.about_removals import find_reached_limit, is_delete_marker
-from refjs.diagnosis.advice import SUBJECT_SEQUENCE
-from refjs.diagnosis.facts import Facts, StreamFacts
-from refjs.diagnosis.fixes import stream_edit_command
-from refjs.diagnosis.phrases import backtick, describe_duration, join_first_few
-from refjs.diagnosis.record import Decision
+from refjs.explain_rules.about_removals import find_reached_limit, is_delete_marker
+from refjs.explain_rules.advice import SUBJECT_SEQUENCE
+from refjs.explain_rules.facts import Facts, StreamFacts
+from refjs.explain_rules.fixes import stream_edit_command
+from refjs.explain_rules.phrases import backtick, describe_duration, join_first_few
+from refjs.explain_rules.record import Decision
 from refjs.support.wording import format_count
 
 

@@ -14,12 +14,12 @@ from refjs.core.subject.grammar import has_wildcards
 from refjs.core.types.message import Message
 from refjs.core.wire import headers
 from refjs.core.wire.operations import Connect, Operation, Subscribe
-from refjs.diagnosis import ack_mistakes, advice
-from refjs.diagnosis.consumer_log import get_or_create_delivery
-from refjs.diagnosis.phrases import backtick, client_label, printable
-from refjs.diagnosis.record import SUBJECTS_MAX, Decision, Publication, Record, put_and_evict_oldest
-from refjs.diagnosis.servers import Servers
-from refjs.diagnosis.stream_log import rejection_decision
+from refjs.explain_rules import ack_mistakes, advice
+from refjs.explain_rules.consumer_log import get_or_create_delivery
+from refjs.explain_rules.phrases import backtick, client_label, printable
+from refjs.explain_rules.record import SUBJECTS_MAX, Decision, Publication, Record, put_and_evict_oldest
+from refjs.explain_rules.servers import Servers
+from refjs.explain_rules.stream_log import rejection_decision
 
 _CONTROL: Final = b"$REFJS."
 _API: Final = b"$JS.API."

@@ -12,9 +12,9 @@ from refjs.core.replica.outcomes import ConsumerGone
 from refjs.core.subject.grammar import patterns_overlap
 from refjs.core.types.config import AckPolicy, ConsumerConfig, DeliverPolicy, StreamConfig
 from refjs.core.types.units import MILLISECOND, Nanos, Seq
-from refjs.diagnosis.advice import advice_for_nak
-from refjs.diagnosis.phrases import backtick, describe_duration, join_first_few
-from refjs.diagnosis.record import ROUTINE_MAX, Decision, Delivery, Record, put_and_evict_oldest, single_seq_ranges
+from refjs.explain_rules.advice import advice_for_nak
+from refjs.explain_rules.phrases import backtick, describe_duration, join_first_few
+from refjs.explain_rules.record import ROUTINE_MAX, Decision, Delivery, Record, put_and_evict_oldest, single_seq_ranges
 from refjs.support.wording import format_count
 
 CHECK_UNIT: Final = "Check the unit. The API takes nanoseconds, and each client library has its own convention."

@@ -20,7 +20,7 @@ from refjs.core.consumer.consumer import ack_wait_of, patterns_of
 from refjs.core.subject.grammar import matches
 from refjs.core.types.config import AckPolicy, ConsumerConfig, StreamConfig, StreamSource
 from refjs.core.types.units import SECOND, Nanos, Seq
-from refjs.diagnosis.record import ClientKey, Decision, Record, decisions_since_creation
+from refjs.explain_rules.record import ClientKey, Decision, Record, decisions_since_creation
 
 RECENT_MAX: Final = 30
 """The number of a stream's newest sequences that the rules compare with each other."""

@@ -37,9 +37,9 @@ from refjs.core.types.config import Retention
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.units import SECOND, Nanos, Seq, Subject
 from refjs.core.wire import headers
-from refjs.diagnosis import advice, consumer_log
-from refjs.diagnosis.phrases import backtick, describe_duration, printable
-from refjs.diagnosis.record import RARE_MAX, Decision, Record, put_and_evict_oldest, single_seq_ranges
+from refjs.explain_rules import advice, consumer_log
+from refjs.explain_rules.phrases import backtick, describe_duration, printable
+from refjs.explain_rules.record import RARE_MAX, Decision, Record, put_and_evict_oldest, single_seq_ranges
 
 _RANGES_MAX: Final = 64
 """The number of sequence ranges in one decision. A larger removal is split into several decisions."""

@@ -15,10 +15,10 @@ from refjs.core.jetstream.consumers.reply_subjects import (
 from refjs.core.types.config import AckPolicy
 from refjs.core.types.message import Message
 from refjs.core.types.units import Nanos, Seq
-from refjs.diagnosis.advice import ACK_SOONER, fit_advice_to_consumer
-from refjs.diagnosis.phrases import backtick, describe_duration
-from refjs.diagnosis.record import Decision, Record, single_seq_ranges
-from refjs.diagnosis.servers import Servers
+from refjs.explain_rules.advice import ACK_SOONER, fit_advice_to_consumer
+from refjs.explain_rules.phrases import backtick, describe_duration
+from refjs.explain_rules.record import Decision, Record, single_seq_ranges
+from refjs.explain_rules.servers import Servers
 
 
 class AckSubject(NamedTuple):

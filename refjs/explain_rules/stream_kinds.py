@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from refjs.core.types.config import Retention, StreamConfig
-from refjs.diagnosis.record import Decision
+from refjs.explain_rules.record import Decision
 
 _READERS: Final = "ephemeral overlapping_consumers started_from_beginning no_consumer no_acks"
 _EVICTIONS: Final = "removed_by_max_msgs removed_by_max_bytes"

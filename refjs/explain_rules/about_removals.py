@@ -5,12 +5,12 @@ from __future__ import annotations
 from refjs.core.types.config import Discard, Retention
 from refjs.core.types.units import Seq
 from refjs.core.wire import headers
-from refjs.diagnosis.about_blockers import PATIENCE
-from refjs.diagnosis.advice import advice_for_eviction
-from refjs.diagnosis.causes import Severity
-from refjs.diagnosis.facts import Facts, MessageFacts, StreamFacts
-from refjs.diagnosis.phrases import backtick, describe_duration, join_first_few
-from refjs.diagnosis.record import Decision
+from refjs.explain_rules.about_blockers import PATIENCE
+from refjs.explain_rules.advice import advice_for_eviction
+from refjs.explain_rules.causes import Severity
+from refjs.explain_rules.facts import Facts, MessageFacts, StreamFacts
+from refjs.explain_rules.phrases import backtick, describe_duration, join_first_few
+from refjs.explain_rules.record import Decision
 from refjs.support.wording import format_count
 
 

@@ -6,10 +6,10 @@ from typing import Final
 
 from refjs.core.types.config import StorageKind, StreamConfig
 from refjs.core.types.units import Seq
-from refjs.diagnosis import fixes
-from refjs.diagnosis.facts import ConsumerFacts, StreamFacts
-from refjs.diagnosis.phrases import backtick
-from refjs.diagnosis.record import Decision
+from refjs.explain_rules import fixes
+from refjs.explain_rules.facts import ConsumerFacts, StreamFacts
+from refjs.explain_rules.phrases import backtick
+from refjs.explain_rules.record import Decision
 
 _NO_DELETION: Final = "Its servers have restarted since then, and no deletion was announced."
 _DEFAULTS: Final = "The settings that the command does not name get their defaults."

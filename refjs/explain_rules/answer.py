@@ -11,16 +11,16 @@ from refjs.core.account.config import GLOBAL
 from refjs.core.engine.connection import Connection
 from refjs.core.subject.grammar import has_wildcards, matches
 from refjs.core.types.time_text import format_time
-from refjs.diagnosis import about_publishes, about_streams, problems
-from refjs.diagnosis.about_consumers import ConsumerState
-from refjs.diagnosis.about_subjects import explain_subject
-from refjs.diagnosis.advice import advice_for_api_error
-from refjs.diagnosis.causes import INCONCLUSIVE, ORDINARY, RANKS, Severity, Symptom
-from refjs.diagnosis.facts import Facts, StreamFacts, UnseenError
-from refjs.diagnosis.phrases import backtick, client_label, join_first_few, printable
-from refjs.diagnosis.record import CONSUMER_ENDED, Decision, list_with_effects
-from refjs.diagnosis.recorded_facts import RecordedFacts
-from refjs.diagnosis.recorder import Recorder
+from refjs.explain_rules import about_publishes, about_streams, problems
+from refjs.explain_rules.about_consumers import ConsumerState
+from refjs.explain_rules.about_subjects import explain_subject
+from refjs.explain_rules.advice import advice_for_api_error
+from refjs.explain_rules.causes import INCONCLUSIVE, ORDINARY, RANKS, Severity, Symptom
+from refjs.explain_rules.facts import Facts, StreamFacts, UnseenError
+from refjs.explain_rules.phrases import backtick, client_label, join_first_few, printable
+from refjs.explain_rules.record import CONSUMER_ENDED, Decision, list_with_effects
+from refjs.explain_rules.recorded_facts import RecordedFacts
+from refjs.explain_rules.recorder import Recorder
 from refjs.support.wording import format_count
 
 HISTORY_MAX: Final = 50

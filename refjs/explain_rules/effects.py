@@ -6,16 +6,16 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final, final
 
-from refjs.diagnosis.about_removals import explain_retaining_consumers
-from refjs.diagnosis.facts import Facts, StreamFacts, UnseenError
-from refjs.diagnosis.phrases import backtick
-from refjs.diagnosis.problems import (
+from refjs.explain_rules.about_removals import explain_retaining_consumers
+from refjs.explain_rules.facts import Facts, StreamFacts, UnseenError
+from refjs.explain_rules.phrases import backtick
+from refjs.explain_rules.problems import (
     dedupe_and_add_fix_commands,
     find_stream_problems,
     list_all_streams,
     tag_findings_with_stream,
 )
-from refjs.diagnosis.record import Decision
+from refjs.explain_rules.record import Decision
 
 _Key = tuple[str, str, str, str]
 
