@@ -20,7 +20,7 @@ def run(args: Namespace) -> int:
 
 def _search_command(args: Namespace, without: tuple[Guarantee, ...], seeds: range) -> int:
     try:
-        from refjs.programs.command import search_command  # noqa: PLC0415 - it needs the server's packages
+        from refjs.sim_app.exec.command import search_command  # noqa: PLC0415 - it needs the server's packages
     except ModuleNotFoundError as error:
         raise BadInputError(missing_extra_message("--exec", "server", error.name or "")) from error
     return search_command(args, without, seeds)

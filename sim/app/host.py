@@ -26,10 +26,10 @@ from weakref import WeakKeyDictionary
 from refjs.core.broker.broker import Broker
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.explain_rules.phrases import printable
-from refjs.observation.output import clean_line
-from refjs.observation.stalls import Conduct
-from refjs.observation.traffic import Journal, Traffic
 from refjs.search.signals import reraise_caught_interrupt
+from refjs.sim_app.observation.output import clean_line
+from refjs.sim_app.observation.stalls import Conduct
+from refjs.sim_app.observation.traffic import Journal, Traffic
 from sim.app.databases import Databases
 from sim.app.entry_point import SCRIPT, Main, NotSimulatedError, name_module
 from sim.app.isolation import isolate_application

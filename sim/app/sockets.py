@@ -8,7 +8,7 @@ from contextvars import copy_context
 from functools import partial
 from typing import Any, final
 
-from refjs.observation.traffic import Traffic
+from refjs.sim_app.observation.traffic import Traffic
 from sim.app.scheduler import Scheduler
 from sim.app.services import PROCESS
 from sim.world.scheduler import Line

@@ -10,7 +10,7 @@ from weakref import WeakSet
 
 from refjs.core.types.units import SECOND, Nanos
 from refjs.explain_rules.phrases import printable
-from refjs.observation.stalls import Conduct, Role, Silence
+from refjs.sim_app.observation.stalls import Conduct, Role, Silence
 
 _SHUTDOWN: Final = 5 * SECOND
 """A task that dies this shortly before the end may only have lost its connection to the application's shutdown."""

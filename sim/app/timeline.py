@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from refjs.core.types.units import MILLISECOND, Nanos
-from refjs.observation.timeline import format_timeline
+from refjs.sim_app.observation.timeline import format_timeline
 from sim.faults import describe
 from sim.histories.history import History
 from sim.histories.records import AppRan, Mark, Marked

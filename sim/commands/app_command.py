@@ -12,10 +12,10 @@ from typing import Final
 import msgspec
 from rich.text import Text
 
-from refjs.observation.remarks import describe_remarks, describe_used_guarantees
 from refjs.search.loop import play_each
 from refjs.search.run import SearchRun
 from refjs.search.verdict import Verdict
+from refjs.sim_app.observation.remarks import describe_remarks, describe_used_guarantees
 from refjs.support.bad_input import BadInputError
 from refjs.support.known_bugs import describe_known_bugs
 from refjs.support.release_names import REFJS, describe_release

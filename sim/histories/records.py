@@ -12,8 +12,8 @@ from typing import Final, Literal, final
 import msgspec
 
 from refjs.core.types.units import MINUTE, SECOND, Nanos, Seq
-from refjs.observation.records import AppEvent as AppEvent  # noqa: PLC0414 - a public name of this module
-from refjs.observation.records import AppRan as AppRan  # noqa: PLC0414
+from refjs.sim_app.observation.records import AppEvent as AppEvent  # noqa: PLC0414 - a public name of this module
+from refjs.sim_app.observation.records import AppRan as AppRan  # noqa: PLC0414
 from sim.histories.file_change import FileChange
 from sim.histories.scenario_checks import CrossingsChecked, FlowChecked
 

@@ -14,7 +14,7 @@ from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND
-from refjs.observation.stalls import STALL_AFTER, Conduct, has_suspect, judge_stalls
+from refjs.sim_app.observation.stalls import STALL_AFTER, Conduct, has_suspect, judge_stalls
 from refjs.support.bad_input import BadInputError
 from refjs.support.known_bugs import StreamUsage
 from refjs.support.release_names import NEWEST, REFJS, choose_tested_release, list_missing_guarantees

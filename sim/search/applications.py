@@ -10,7 +10,7 @@ from typing import Final, NamedTuple, final
 import msgspec
 
 from refjs.core.types.guarantee import Guarantee
-from refjs.observation.timeline import LOCATION
+from refjs.sim_app.observation.timeline import LOCATION
 from sim.app.entry_point import NotSimulatedError
 from sim.app.host import START_MS
 from sim.checkers.verdict import Kind

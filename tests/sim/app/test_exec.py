@@ -16,13 +16,13 @@ from refjs.control.actions import Action
 from refjs.control.rules import Rule
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.units import SECOND
-from refjs.programs import search
-from refjs.programs.plan import (
+from refjs.sim_app.exec import search
+from refjs.sim_app.exec.plan import (
     Moment,
     ProgramPlan,
     generate_faults,
 )
-from refjs.programs.plan_file import load_program_plan
+from refjs.sim_app.exec.plan_file import load_program_plan
 from tests.sim.app.test_applications import EXAMPLES, command
 
 PROGRAM = """

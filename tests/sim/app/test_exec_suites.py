@@ -15,8 +15,8 @@ from refjs.cli.main import main
 from refjs.control.actions import Action
 from refjs.control.rules import Rule
 from refjs.core.types.units import MILLISECOND
-from refjs.programs import search
-from refjs.programs.plan import Intensity, Moment, ProgramPlan, restrict_moments
+from refjs.sim_app.exec import search
+from refjs.sim_app.exec.plan import Intensity, Moment, ProgramPlan, restrict_moments
 from tests.sim.app.test_applications import command
 
 SUITE = r"""

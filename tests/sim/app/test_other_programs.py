@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from refjs.cli.main import main
-from refjs.observation.traffic import Traffic
+from refjs.sim_app.observation.traffic import Traffic
 from sim.app import host
 from sim.faults import LEADER, Kill, Partition, Pause
 from sim.histories.records import AppRan, Mark, Marked

@@ -13,8 +13,8 @@ import pytest
 from refjs.cli.main import main
 from refjs.control.actions import Action
 from refjs.control.rules import Rule
-from refjs.programs import search
-from refjs.programs.plan import ProgramPlan
+from refjs.sim_app.exec import search
+from refjs.sim_app.exec.plan import ProgramPlan
 from sim.app.timeline import timeline
 from sim.commands.plan_commands import plan_with_result
 from sim.faults import Kill

@@ -11,8 +11,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from refjs.observation.output import generalise_cause
-from refjs.programs.results import Outcome, decode_output_line, find_cause, read_outcomes
+from refjs.sim_app.exec.results import Outcome, decode_output_line, find_cause, read_outcomes
+from refjs.sim_app.observation.output import generalise_cause
 
 JUNIT = """<testsuites><testsuite>
 <testcase classname="shop" name="passes"/>

@@ -19,8 +19,8 @@ from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.core.wire.parser import Parser
 from refjs.explain_rules.ack_mistakes import parse_ack_subject
 from refjs.explain_rules.phrases import printable
-from refjs.observation.readers import Readers, name_key_removal
-from refjs.observation.records import AppEvent
+from refjs.sim_app.observation.readers import Readers, name_key_removal
+from refjs.sim_app.observation.records import AppEvent
 
 EVENTS_MAX: Final = 200_000
 """The number of events that a run keeps. Later traffic still changes the run's fingerprint."""

@@ -9,10 +9,10 @@ import msgspec
 
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.units import Nanos
-from refjs.observation.output import generalise_cause
-from refjs.observation.stalls import STALL_AFTER, Conduct, Judgement, judge_stalls
-from refjs.programs.runner import ProgramRun
 from refjs.search.confirmation import Replays
+from refjs.sim_app.exec.runner import ProgramRun
+from refjs.sim_app.observation.output import generalise_cause
+from refjs.sim_app.observation.stalls import STALL_AFTER, Conduct, Judgement, judge_stalls
 from refjs.support.verdict_kind import Kind
 
 

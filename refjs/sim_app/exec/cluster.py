@@ -15,7 +15,7 @@ from refjs.control.sandbox import Sandbox
 from refjs.control.server_config import apply_config
 from refjs.control.snapshot_file import Snapshot, decode_snapshot_file
 from refjs.control.snapshots import load_snapshot_into_sandbox
-from refjs.programs.plan import ProgramPlan
+from refjs.sim_app.exec.plan import ProgramPlan
 from refjs.support.bad_input import BadInputError
 from refjs.support.input_files import read_text_file
 

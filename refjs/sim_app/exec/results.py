@@ -14,7 +14,7 @@ from xml.etree import ElementTree as ET
 
 import msgspec
 
-from refjs.observation.output import clean_line, generalise_cause
+from refjs.sim_app.observation.output import clean_line, generalise_cause
 
 COMMAND: Final = ""
 """The name under which the command itself fails, if it names no failed test."""

@@ -7,7 +7,7 @@ from collections import Counter
 from typing import Final
 
 from refjs.core.types.units import SECOND, Nanos
-from refjs.observation.records import AppEvent, AppRan
+from refjs.sim_app.observation.records import AppEvent, AppRan
 
 LINES_MAX: Final = 10
 _WORD: Final = re.compile(r"\w+(?:[-./]\w+)*")

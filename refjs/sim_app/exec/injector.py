@@ -21,9 +21,9 @@ from refjs.core.types.message import Message
 from refjs.core.types.units import MILLISECOND, Nanos, Subject
 from refjs.core.wire import headers
 from refjs.explain_rules.phrases import printable
-from refjs.observation.traffic import EVENTS_MAX, Journal, Traffic
-from refjs.programs.idle import LONG_SILENCE, QUIET, Activity
-from refjs.programs.plan import Moment, ProgramPlan
+from refjs.sim_app.exec.idle import LONG_SILENCE, QUIET, Activity
+from refjs.sim_app.exec.plan import Moment, ProgramPlan
+from refjs.sim_app.observation.traffic import EVENTS_MAX, Journal, Traffic
 
 _NEED_SUITABLE_MESSAGE: Final = (Action.REFUSE, Action.LOSE_REPLY, Action.COPY_FIRST)
 _REDELIVERY_DELAY: Final = 200 * MILLISECOND

@@ -7,7 +7,7 @@ from enum import Enum, auto, unique
 from typing import Final, NamedTuple
 
 from refjs.core.types.units import SECOND, Nanos
-from refjs.observation.output import generalise_cause
+from refjs.sim_app.observation.output import generalise_cause
 
 STALL_AFTER: Final[Nanos] = 60 * SECOND
 """The default silence that counts as a stall. It is twice the default ack wait, and twice a usual pull expiry."""

@@ -14,16 +14,16 @@ from refjs.control.local import LocalHub
 from refjs.control.rules import Rule
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.units import SECOND
-from refjs.programs.cluster import ClusterStart
-from refjs.programs.findings import Finding, Findings
-from refjs.programs.plan import MILD_FAULTS_MAX, Intensity, ProgramPlan, generate_faults, restrict_moments
-from refjs.programs.results import COMMAND
-from refjs.programs.runner import ProgramRun, TimeLimit, run_program
 from refjs.search.budget import Budget
 from refjs.search.confirmation import REPLAYS, Replays
 from refjs.search.loop import Task, play_each, run_task
 from refjs.search.shrinking import Pace, remove_parts
 from refjs.search.workers import CoroutinePool
+from refjs.sim_app.exec.cluster import ClusterStart
+from refjs.sim_app.exec.findings import Finding, Findings
+from refjs.sim_app.exec.plan import MILD_FAULTS_MAX, Intensity, ProgramPlan, generate_faults, restrict_moments
+from refjs.sim_app.exec.results import COMMAND
+from refjs.sim_app.exec.runner import ProgramRun, TimeLimit, run_program
 from refjs.support.bad_input import BadInputError
 from refjs.support.terminal import Progress
 from refjs.support.verdict_kind import Kind

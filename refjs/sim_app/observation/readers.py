@@ -20,7 +20,7 @@ from refjs.core.types.units import SECOND, Nanos, Seq, Subject
 from refjs.core.wire import headers
 from refjs.explain_rules.ack_mistakes import AckSubject
 from refjs.explain_rules.phrases import printable
-from refjs.observation.stalls import Conduct, Role, Silence
+from refjs.sim_app.observation.stalls import Conduct, Role, Silence
 
 _LOOK_EVERY: Final = SECOND // 2
 _KEYS: Final = b"$KV."

@@ -17,14 +17,10 @@ from msgspec.structs import replace
 from refjs.control.hub import Hub
 from refjs.control.rules import Rule
 from refjs.control.sandbox import Sandbox
-from refjs.observation.output import generalise_cause
-from refjs.observation.records import AppRan
-from refjs.observation.stalls import Conduct
-from refjs.observation.timeline import format_timeline
-from refjs.programs.cluster import ClusterStart
-from refjs.programs.injector import Injector
-from refjs.programs.plan import Moment, ProgramPlan
-from refjs.programs.results import (
+from refjs.sim_app.exec.cluster import ClusterStart
+from refjs.sim_app.exec.injector import Injector
+from refjs.sim_app.exec.plan import Moment, ProgramPlan
+from refjs.sim_app.exec.results import (
     COMMAND,
     LINES_MAX,
     Outcome,
@@ -32,6 +28,10 @@ from refjs.programs.results import (
     find_cause,
     read_outcomes,
 )
+from refjs.sim_app.observation.output import generalise_cause
+from refjs.sim_app.observation.records import AppRan
+from refjs.sim_app.observation.stalls import Conduct
+from refjs.sim_app.observation.timeline import format_timeline
 from refjs.support.processes.supervisor import Process, kill_group, launch_process
 from refjs.support.verdict_kind import Kind
 

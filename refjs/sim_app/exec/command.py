@@ -13,15 +13,15 @@ import msgspec
 from refjs.control.actions import Action
 from refjs.core.types.guarantee import Guarantee
 from refjs.core.types.units import SECOND
-from refjs.observation.remarks import describe_remarks, describe_used_guarantees
-from refjs.observation.stalls import STALL_AFTER
-from refjs.programs.cluster import read_cluster_start
-from refjs.programs.findings import Finding, Findings
-from refjs.programs.plan import Intensity
-from refjs.programs.plan_file import load_program_plan
-from refjs.programs.search import SHRUNK_MAX, ProgramSearch
 from refjs.search.run import SearchRun
 from refjs.search.verdict import Verdict
+from refjs.sim_app.exec.cluster import read_cluster_start
+from refjs.sim_app.exec.findings import Finding, Findings
+from refjs.sim_app.exec.plan import Intensity
+from refjs.sim_app.exec.plan_file import load_program_plan
+from refjs.sim_app.exec.search import SHRUNK_MAX, ProgramSearch
+from refjs.sim_app.observation.remarks import describe_remarks, describe_used_guarantees
+from refjs.sim_app.observation.stalls import STALL_AFTER
 from refjs.support.bad_input import BadInputError
 from refjs.support.exit_codes import Exit
 from refjs.support.known_bugs import describe_known_bugs

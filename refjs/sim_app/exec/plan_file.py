@@ -12,7 +12,7 @@ from refjs.control.fields import ControlError, Field, Json, make_enum_field_type
 from refjs.control.operations import OPERATIONS
 from refjs.control.rules import Rule, parse_rule
 from refjs.core.types.guarantee import Guarantee
-from refjs.programs.plan import ProgramPlan
+from refjs.sim_app.exec.plan import ProgramPlan
 from refjs.support.bad_input import BadInputError
 from refjs.support.input_files import FileTooLargeError, read_text_file
 from refjs.support.release_names import NEWEST, REFJS, parse_release
