@@ -90,7 +90,7 @@ def test_every_test_has_a_docstring() -> None:
 @pytest.mark.long
 def test_no_test_relies_on_a_single_flush() -> None:
     """Tests wait for the server with ``flush_commands``. Programs that stand for a user's own code call the library."""
-    exempt = ("tests/support/waiting.py", "tests/interop/programs/", "tests/libraries/broken_driver.py")
+    exempt = ("tests/support/waiting.py", "tests/interop/programs/", "tests/conform_client/broken_driver.py")
     tests = [source for source in sources("tests") if not source.name.startswith(exempt)]
     assert broken(tidy.single_flush, tests) == ""
 

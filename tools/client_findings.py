@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 
+from refjs.conform.client.findings import group_by_cause
+from refjs.conform.client.record import Harm
+from refjs.conform.client.scenarios import select_scenarios
+from refjs.conform.client.suite import Outcome
 from refjs.conform.running.run import Verdict
-from refjs.libraries.findings import group_by_cause
-from refjs.libraries.record import Harm
-from refjs.libraries.scenarios import select_scenarios
-from refjs.libraries.suite import Outcome
 from tools.tidy import ROOT
 
 CLIENTS = {

@@ -27,7 +27,7 @@ PARTS: Final = {
     "mutants": ("tests/sim/mutants",),
     "sim-tools": ("tests/sim/app", "tests/sim/real", "tests/sim/whatif"),
     "sim": ("tests/sim",),
-    "clients": ("tests/libraries",),
+    "clients": ("tests/conform_client",),
     "conform": ("tests/conform",),
     "layouts": ("tests/differential/layouts",),
     "differential-streams": ("tests/differential/streams",),

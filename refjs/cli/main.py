@@ -170,7 +170,7 @@ def _run_subcommand(name: str, words: list[str]) -> int:
         return int(importlib.import_module(command.module).main(words, _run_testing_server))
     is_client_suite = [name, *words[:1]] == _CLIENT_SUITE  # It needs test servers, which are in a higher layer.
     with importlib.import_module("refjs.support.interrupts").forward_interrupts_from_finalizers():
-        module = importlib.import_module("refjs.libraries.command" if is_client_suite else command.module)
+        module = importlib.import_module("refjs.conform.client.command" if is_client_suite else command.module)
         return int(importlib.import_module("refjs.cli.subcommand").run(module, [name, *words]))
 
 

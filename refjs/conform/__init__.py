@@ -9,6 +9,7 @@ client operations that is played on both refjs and the server under test.
 - ``traces`` stores and plays traces, which ``generator`` draws and ``environments`` rewrites.
 - ``clusters`` plays requests on degraded clusters.
 - ``hunting`` searches for bugs with all of these, and ``reports`` formats the results.
+- ``client`` tests client libraries instead of servers.
 - ``catalogue`` parses the specification rules in ``docs/spec``.
 """
 

@@ -28,7 +28,7 @@ terminal.QUIET_SECONDS = 1
 sys.exit(main())
 """
 _SERVER: Final = f"{shlex.quote(sys.executable)} -m refjs serve -c {{config}}"
-_DRIVER: Final = shlex.join([sys.executable, str(ROOT / "tests/libraries/broken_driver.py"), "none"])
+_DRIVER: Final = shlex.join([sys.executable, str(ROOT / "tests/conform_client/broken_driver.py"), "none"])
 _SEARCHES: Final = {
     "campaign": (["sim", "campaign", "raft_group", "--jobs", "2"], 130),
     "explore": (["sim", "explore", "--scenario", "raft_fuzz", "--jobs", "1", "--seed", "1"], 130),

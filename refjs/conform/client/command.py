@@ -11,14 +11,14 @@ from typing import Final
 from rich.console import Console
 
 from refjs.conform import command as conform
+from refjs.conform.client.reports import ClientReport
+from refjs.conform.client.scenarios import SuiteError, random_multi_fault_scenarios, select_scenarios
+from refjs.conform.client.session import Limits
+from refjs.conform.client.suite import Suite
 from refjs.conform.connections.redaction import redact_command
 from refjs.conform.flags import write_markdown_and_badge
 from refjs.conform.reports import baseline
 from refjs.conform.running.run import Verdict
-from refjs.libraries.reports import ClientReport
-from refjs.libraries.scenarios import SuiteError, random_multi_fault_scenarios, select_scenarios
-from refjs.libraries.session import Limits
-from refjs.libraries.suite import Suite
 from refjs.search.run import SearchRun
 from refjs.support.exit_codes import Exit
 from refjs.support.vocabulary import STANDARD_OUTPUT, write_json

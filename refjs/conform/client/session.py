@@ -10,14 +10,14 @@ from contextlib import suppress
 from itertools import count
 from typing import Final, NamedTuple, final
 
+from refjs.conform.client import judge
+from refjs.conform.client.driver import Driver, Event
+from refjs.conform.client.record import FailedError, Harm, Recovery, ReportedError, SkippedError, Transcript
+from refjs.conform.client.scenarios import FaultStep, Scenario, Step
+from refjs.conform.client.servers import BUCKET, CONSUMER, SUBJECT, Server
+from refjs.conform.client.watcher import WatchingProxy
 from refjs.control.actions import Action
 from refjs.explain_rules.phrases import printable
-from refjs.libraries import judge
-from refjs.libraries.driver import Driver, Event
-from refjs.libraries.record import FailedError, Harm, Recovery, ReportedError, SkippedError, Transcript
-from refjs.libraries.scenarios import FaultStep, Scenario, Step
-from refjs.libraries.servers import BUCKET, CONSUMER, SUBJECT, Server
-from refjs.libraries.watcher import WatchingProxy
 
 _WITHOUT_DEADLINE: Final = ("kv_keys", "kv_history", "object_put", "object_get", "drain", "drain_consumer", "flush")
 """The operations for which some libraries have no timeout. They may take as long as a recovery."""

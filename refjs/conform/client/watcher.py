@@ -9,6 +9,8 @@ from collections import Counter, deque
 from collections.abc import Callable
 from typing import Final, final
 
+from refjs.conform.client.record import FailedError, Harm, Transcript
+from refjs.conform.client.servers import HOST, Server
 from refjs.control.frames import Frame
 from refjs.control.proxy import Proxy, SocketLink
 from refjs.control.rules import Rule
@@ -19,8 +21,6 @@ from refjs.core.wire import headers
 from refjs.core.wire.client import MsgReceived
 from refjs.core.wire.operations import Violation
 from refjs.explain_rules.phrases import printable
-from refjs.libraries.record import FailedError, Harm, Transcript
-from refjs.libraries.servers import HOST, Server
 
 RETRIES_MAX: Final = 30
 RETRY_SECONDS: Final = 2.5

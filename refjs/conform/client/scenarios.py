@@ -142,7 +142,7 @@ def read_workloads() -> dict[str, Workload]:
 
 
 def _load_toml_resource(name: str) -> dict[str, Any]:
-    return tomllib.loads(files("refjs.libraries").joinpath(name).read_text("utf-8"))
+    return tomllib.loads(files("refjs.conform.client").joinpath(name).read_text("utf-8"))
 
 
 class Scenario(NamedTuple):

@@ -12,9 +12,9 @@ from typing import IO, Final, Literal, final
 
 import msgspec
 
+from refjs.conform.client.record import FailedError, Harm, Transcript
+from refjs.conform.client.scenarios import SuiteError, Workload
 from refjs.explain_rules.phrases import printable
-from refjs.libraries.record import FailedError, Harm, Transcript
-from refjs.libraries.scenarios import SuiteError, Workload
 from refjs.support.processes.supervisor import has_process_groups
 
 _LINE_MAX: Final = 4 << 20

@@ -10,6 +10,7 @@ from contextlib import asynccontextmanager, closing, suppress
 from typing import Final, final
 from urllib.parse import urlsplit
 
+from refjs.conform.client.scenarios import Asset, SuiteError
 from refjs.conform.connections.link import TargetError
 from refjs.conform.owned.server import OwnedServer
 from refjs.conform.owned.server_group import ServerGroup
@@ -17,7 +18,6 @@ from refjs.control.client import AsyncControl
 from refjs.control.fields import Json
 from refjs.core.types.units import SECOND
 from refjs.core.wire import client
-from refjs.libraries.scenarios import Asset, SuiteError
 
 HOST: Final = "127.0.0.1"
 SUBJECT: Final = "orders"

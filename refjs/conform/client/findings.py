@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from refjs.libraries.record import Harm
-from refjs.libraries.suite import Outcome
+from refjs.conform.client.record import Harm
+from refjs.conform.client.suite import Outcome
 
 _LINES_BEFORE_FAULT: Final = 2
 _LAST_LINES: Final = 10

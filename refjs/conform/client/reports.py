@@ -10,15 +10,15 @@ from typing import Final, final
 
 from rich.console import Console
 
+from refjs.conform.client.findings import Finding, group_by_cause, is_fault_line, split_at_fault
+from refjs.conform.client.record import Harm, Recovery
+from refjs.conform.client.scenarios import list_all_scenarios
+from refjs.conform.client.suite import Outcome
 from refjs.conform.levels import Level
 from refjs.conform.reports.junit import Case, render_junit
 from refjs.conform.reports.page import render_page
 from refjs.conform.running.run import Verdict
 from refjs.conform.scorecard import Result, Row, Scorecard
-from refjs.libraries.findings import Finding, group_by_cause, is_fault_line, split_at_fault
-from refjs.libraries.record import Harm, Recovery
-from refjs.libraries.scenarios import list_all_scenarios
-from refjs.libraries.suite import Outcome
 from refjs.support.terminal import escape_control_chars
 from refjs.support.wording import escape_non_printable, format_count
 

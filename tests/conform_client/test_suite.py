@@ -13,12 +13,12 @@ from xml.etree import ElementTree as ET
 import pytest
 
 from refjs.cli.main import main
-from refjs.libraries.driver import Event, list_extensions
-from refjs.libraries.judge import Application
-from refjs.libraries.record import FailedError, Harm, ReportedError
-from refjs.libraries.scenarios import random_multi_fault_scenarios, read_faults, read_workloads, select_scenarios
-from refjs.libraries.session import Limits
-from refjs.libraries.suite import Suite
+from refjs.conform.client.driver import Event, list_extensions
+from refjs.conform.client.judge import Application
+from refjs.conform.client.record import FailedError, Harm, ReportedError
+from refjs.conform.client.scenarios import random_multi_fault_scenarios, read_faults, read_workloads, select_scenarios
+from refjs.conform.client.session import Limits
+from refjs.conform.client.suite import Suite
 from refjs.search.budget import Budget
 from tests.support.toolchains import build_driver
 from tests.support.waiting import until

@@ -11,15 +11,15 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, NamedTuple, final
 
+from refjs.conform.client.driver import Driver, Event, list_extensions, start_driver
+from refjs.conform.client.record import FailedError, Harm, Recovery, ReportedError, SkippedError, Transcript
+from refjs.conform.client.scenarios import Scenario, SuiteError
+from refjs.conform.client.servers import start_server_processes, start_test_server
+from refjs.conform.client.session import NO_FRAME, Control, Limits, Session
 from refjs.conform.running.run import Verdict
 from refjs.control.client import AsyncControl
 from refjs.control.local import LocalHub
 from refjs.explain_rules.phrases import printable
-from refjs.libraries.driver import Driver, Event, list_extensions, start_driver
-from refjs.libraries.record import FailedError, Harm, Recovery, ReportedError, SkippedError, Transcript
-from refjs.libraries.scenarios import Scenario, SuiteError
-from refjs.libraries.servers import start_server_processes, start_test_server
-from refjs.libraries.session import NO_FRAME, Control, Limits, Session
 from refjs.search.budget import Budget
 from refjs.search.loop import Loop, Task, play_each
 from refjs.search.shrinking import Pace, shrink_failure

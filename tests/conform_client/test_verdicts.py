@@ -10,15 +10,15 @@ from typing import Literal
 import pytest
 from rich.console import Console
 
+from refjs.conform.client.driver import Event
+from refjs.conform.client.findings import group_by_cause
+from refjs.conform.client.judge import Application
+from refjs.conform.client.record import FailedError, Harm, Recovery, ReportedError, Transcript
+from refjs.conform.client.reports import ClientReport
+from refjs.conform.client.scenarios import read_faults, read_workloads, select_scenarios
+from refjs.conform.client.session import Control
+from refjs.conform.client.suite import Outcome
 from refjs.conform.running.run import Verdict
-from refjs.libraries.driver import Event
-from refjs.libraries.findings import group_by_cause
-from refjs.libraries.judge import Application
-from refjs.libraries.record import FailedError, Harm, Recovery, ReportedError, Transcript
-from refjs.libraries.reports import ClientReport
-from refjs.libraries.scenarios import read_faults, read_workloads, select_scenarios
-from refjs.libraries.session import Control
-from refjs.libraries.suite import Outcome
 
 
 def wait_for_message(fault: Literal["none", "temporary", "permanent"], *events: Event) -> Application:

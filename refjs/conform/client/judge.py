@@ -9,10 +9,10 @@ import time
 from collections.abc import Sequence
 from typing import Final, final
 
+from refjs.conform.client.driver import Event
+from refjs.conform.client.record import FailedError, Harm, ReportedError
+from refjs.conform.client.servers import CONSUMER, Server
 from refjs.explain_rules.phrases import printable
-from refjs.libraries.driver import Event
-from refjs.libraries.record import FailedError, Harm, ReportedError
-from refjs.libraries.servers import CONSUMER, Server
 
 OBJECT: Final = "".join(f"{number:07} " for number in range(70_000)).strip()
 """The content of the object, which takes five chunks of the default size."""

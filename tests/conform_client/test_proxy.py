@@ -9,9 +9,9 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from refjs.libraries.record import Transcript
-from refjs.libraries.servers import HOST, Server
-from refjs.libraries.watcher import WatchingProxy
+from refjs.conform.client.record import Transcript
+from refjs.conform.client.servers import HOST, Server
+from refjs.conform.client.watcher import WatchingProxy
 
 
 @pytest.mark.parametrize("iterations", range(15))
