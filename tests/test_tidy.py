@@ -96,6 +96,12 @@ def test_no_test_relies_on_a_single_flush() -> None:
 
 
 @pytest.mark.long
+def test_no_test_module_is_imported() -> None:
+    """A file of tests can be deleted or split without a change to another."""
+    assert broken(tidy.test_module_import, sources("tests")) == ""
+
+
+@pytest.mark.long
 def test_no_file_contains_a_machine_specific_path() -> None:
     """No file names a path that exists only on its author's machine."""
     paths = [path for pattern in TEXTS for path in ROOT.rglob(pattern) if not BUILT & set(path.relative_to(ROOT).parts)]

@@ -131,6 +131,17 @@ def single_flush(source: Source) -> Iterator[str]:
                 pass
 
 
+def test_module_import(source: Source) -> Iterator[str]:
+    """Complain about an import from a test module, which ties two files of tests together."""
+    for node in source.nodes:
+        if isinstance(node, ast.ImportFrom) and (node.module or "").startswith("tests"):
+            names = [(node.module or "").rpartition(".")[2], *(each.name for each in node.names)]
+            if any(name.startswith("test_") for name in names):
+                yield source.complaint(
+                    node, "an import from a test module: move the shared code to a module of its own"
+                )
+
+
 def boolean_multiplication(source: Source) -> Iterator[str]:
     """Complain about ``value * condition``, which hides a branch in arithmetic."""
     for node in source.nodes:

@@ -12,7 +12,7 @@ from refjs.cli.main import main
 from refjs.support.exit_codes import Exit
 from sim.checkers.headline import HARMS, choose_exit_code, describe_failure
 from sim.checkers.verdict import Kind
-from tests.cli.test_vocabulary import PARSERS
+from tests.cli.parsers import PARSERS
 
 
 def test_help_gives_each_verdict_the_same_code_in_every_command() -> None:

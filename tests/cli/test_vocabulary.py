@@ -7,14 +7,14 @@ import json
 import re
 import shlex
 from collections.abc import Iterator
-from importlib import import_module
 from pathlib import Path
 from typing import Final
 
 import pytest
 
-from refjs.cli.main import COMMANDS, main
+from refjs.cli.main import main
 from refjs.search.budget import Budget
+from tests.cli.parsers import PARSERS
 from tools.tidy import ROOT
 
 FORMER: Final = {"--first", "--against", "--url", "--restarts", "--nats-server", "--as", "--profile", "--minutes"}
@@ -33,24 +33,6 @@ OTHER_CONCEPTS: Final = {
     ("explain", "--system"),
 }
 SEARCHES: Final = {"conform hunt", "conform trace", "conform client", "sim explore", "sim campaign", "sim app"}
-
-
-def list_parsers() -> dict[str, argparse.ArgumentParser]:
-    """Return the parser of every command except ``serve``, which has nats-server's flags."""
-    root = argparse.ArgumentParser(prog="refjs")
-    commands = root.add_subparsers()
-    for name, command in COMMANDS.items():
-        if name != "serve":
-            import_module(command.module).add_parser(commands)
-    found = [("", root)]
-    for name, parser in found:
-        for action in parser._actions:
-            if isinstance(action, argparse._SubParsersAction):
-                found += [(f"{name} {word}".strip(), each) for word, each in action.choices.items()]
-    return dict(found)
-
-
-PARSERS: Final = list_parsers()
 
 
 def list_shown_options() -> Iterator[tuple[str, str, argparse.Action]]:

@@ -39,8 +39,8 @@ from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.trace import Request
 from tests.conform import foreign
 from tests.conform.foreign import HARMFUL, NO_JETSTREAM, Change, Disguised, in_info, replacing, without_api
+from tests.conform.level_entries import ENTRIES
 
-ENTRIES: Final = {entry.path: entry for entry in corpus.load_vectors()}
 JETSTREAM: Final = set(Level) - {Level.CORE, Level.HEADERS, Level.AUTHENTICATION, Level.CLUSTERING}
 NO_HEADERS: Final = Change(in_info(lambda info: {**info, "headers": False}))
 

@@ -29,7 +29,7 @@ from refjs.support.processes.ports import find_free_port
 from refjs.testing import identities
 from tests.conform.foreign import Change, Proxy, without_api
 from tests.conform.helpers import complaints
-from tests.conform.test_levels import ENTRIES
+from tests.conform.level_entries import ENTRIES
 from tests.released_server import followed
 from tests.support.certificates import Authority
 

@@ -15,6 +15,7 @@ import pytest
 from refjs.testing.peer import RealServer, ServerProcess
 from tests.differential.following import FollowingServer
 from tests.differential.monitoring import comparable, fetch, keys, play
+from tests.differential.monitoring_pages import PAGES
 
 pytestmark = pytest.mark.peer
 
@@ -38,65 +39,6 @@ def pair() -> Iterator[Pair]:
 
 COUNTED_ANEW = ["/connz?user=nobody", "/connz?cid=99"]
 """Pages whose `total` respects every option since 2.15.3."""
-
-PAGES = [
-    "/varz",
-    "/connz",
-    "/connz?subs=1",
-    "/connz?subs=detail",
-    "/connz?auth=1&subs=1",
-    "/connz?state=closed",
-    "/connz?state=closed&subs=1",
-    "/connz?state=closed&subs=detail",
-    "/connz?state=closed&sort=stop&limit=1",
-    "/connz?state=closed&sort=reason&offset=1",
-    "/connz?state=all&auth=true",
-    "/connz?state=ALL&sort=start",
-    "/connz?acc=$G",
-    "/connz?acc=$G&filter_subject=foo.1",
-    "/connz?acc=NO",
-    "/connz?limit=1&offset=1",
-    "/connz?offset=9",
-    "/connz?sort=msgs_to",
-    "/connz?sort=bytes_from",
-    "/connz?sort=subs",
-    "/connz?sort=last",
-    "/connz?sort=idle",
-    "/routez",
-    "/routez?subs=detail",
-    "/gatewayz?accs=1",
-    "/leafz",
-    "/subsz",
-    "/subscriptionsz",
-    "/subsz?acc=NO",
-    "/accstatz",
-    "/accstatz?unused=1",
-    "/jsz",
-    "/jsz?acc=$G",
-    "/jsz?acc=NO",
-    "/jsz?accounts=1",
-    "/jsz?streams=1&limit=1&offset=1",
-    "/jsz?streams=1",
-    "/jsz?streams=1&config=1",
-    "/jsz?consumers=1",
-    "/jsz?consumers=1&config=1&raft=1",
-    "/healthz",
-    "/healthz?js-enabled-only=1",
-    "/healthz?js-server-only=1",
-    "/healthz?js-meta-only=1",
-    "/healthz?details=1",
-    "/healthz?account=$G&stream=S&consumer=D",
-    "/healthz?account=$G&stream=S&consumer=E",
-    "/healthz?account=$G&stream=S&consumer=E&details=1",
-    "/healthz?account=$G&stream=NO",
-    "/healthz?account=NO&details=1",
-    "/healthz?account=NO&js-server-only=1",
-    "/healthz?account=NO&js-meta-only=1",
-    "/healthz?stream=S",
-    "/healthz?stream=S&details=1",
-    "/healthz?account=$G&consumer=D",
-    "/varz?callback=f",
-]
 
 
 @pytest.mark.req(

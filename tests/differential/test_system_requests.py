@@ -23,19 +23,10 @@ from refjs.testing.peer import RealServer, ServerProcess
 from tests.differential.following import FollowingServer
 from tests.differential.monitoring import Json, comparable, keys
 from tests.differential.system_client import SystemClient
+from tests.differential.system_requests import ABOUT_ACCOUNTS, CONFIG, OF_SERVER
 from tests.support.served_in_thread import ServedInThread
 
 pytestmark = pytest.mark.peer
-
-CONFIG: Final = """
-server_name: S
-system_account: SYS
-accounts {
-  SYS { users: [{user: sys, password: pw}] }
-  A { jetstream: enabled, users: [{user: a, password: pw, permissions: {publish: {deny: "secret"}}}] }
-  B { users: [{user: b, password: pw}] }
-}
-"""
 LIMITED: Final = Permissions(publish=SubjectRule(deny=("secret",)))
 SECURITY: Final = SecurityConfig(
     accounts=(
@@ -93,35 +84,6 @@ def same(real: Json, ours: Json) -> None:
     assert keys(ours) == keys(real)
 
 
-OF_SERVER: Final = [
-    ("", ""),
-    ("", '{"server_name":"X"}'),
-    *[(z, "") for z in (".IDZ", ".STATSZ", ".VARZ", ".SUBSZ", ".CONNZ", ".ROUTEZ", ".GATEWAYZ", ".LEAFZ", ".JSZ")],
-    *[(z, "") for z in (".HEALTHZ", ".RAFTZ", ".PROFILEZ", ".NOPE", ".ACCSTATZ", ".RELOAD", ".KICK", ".LDM")],
-    (".IDZ", "[]"),
-    *[(".CONNZ", body) for body in ("[]", '""', "null", "{", "x", '{"limit":1} x', '{"sort":"foo"}', '{"sort":1}')],
-    *[
-        (".CONNZ", body)
-        for body in ('{"auth":true,"subscriptions":true}', '{"subscriptions_detail":true}', '{"cid":99}')
-    ],
-    *[(".CONNZ", body) for body in ('{"acc":"A","filter_subject":"foo.1"}', '{"acc":"A","filter_subject":"bar"}')],
-    *[
-        (".CONNZ", body)
-        for body in ('{"filter_subject":"bar"}', '{"acc":"NO"}', '{"user":"a","limit":1}', '{"state":1}')
-    ],
-    *[
-        (".CONNZ", body)
-        for body in ('{"server_name":"S"}', '{"server_name":"s"}', '{"host":"127.0"}', '{"domain":"x"}')
-    ],
-    *[(".CONNZ", body) for body in ('{"host":"127.0","exact_match":true}', '{"cluster":"x"}', '{"tags":["x"]}')],
-    (".JSZ", '{"account":"A","streams":true,"raft":true}'),
-    (".HEALTHZ", '{"stream":"S"}'),
-    (".HEALTHZ", '{"account":"NO","stream":"S","details":true}'),
-    (".VARZ", '{"exact_match":1}'),
-    (".PROFILEZ", '{"duration":"x"}'),
-]
-
-
 COUNTED_ANEW: Final = ('{"cid":99}', '{"acc":"A","filter_subject":"bar"}', '{"user":"a","limit":1}')
 """CONNZ options that `total` respects since 2.15.3."""
 
@@ -173,20 +135,6 @@ def test_request_by_server_id_is_answered_only_by_that_server(pair: Pair, kind: 
     real, ours = (each.system.ask(f"$SYS.REQ.SERVER.{each.server_id}.{kind}") for each in pair)
     assert (isinstance(ours, str), keys(ours)) == (isinstance(real, str), keys(real))
     assert [each.system.ask(f"$SYS.REQ.SERVER.XX.{kind}") for each in pair] == ["no responders"] * 2
-
-
-ABOUT_ACCOUNTS: Final = [
-    *[("A", kind, "") for kind in ("CONNZ", "LEAFZ", "JSZ", "STATZ", "CONNS", "NOPE")],
-    *[("NO", kind, "") for kind in ("CONNZ", "LEAFZ", "JSZ", "INFO", "STATZ", "CONNS", "SUBSZ")],
-    *[("B", kind, "") for kind in ("CONNZ", "JSZ", "STATZ", "CONNS")],
-    ("B", "STATZ", '{"include_unused":true}'),
-    ("A", "JSZ", '{"streams":true,"config":true}'),
-    ("PING", "STATZ", '{"accounts":["A","B"]}'),
-    ("PING", "STATZ", '{"accounts":["B"]}'),
-    ("PING", "STATZ", '{"accounts":["B"],"include_unused":true}'),
-    ("PING", "STATZ", '{"accounts":"B"}'),
-    ("PING", "CONNZ", ""),
-]
 
 
 @pytest.mark.req("EVT-REQ-003", "EVT-SYS-004")

@@ -9,7 +9,7 @@ import re
 import pytest
 from nats.aio.client import Client
 
-from tests.e2e.leafnodes.test_leafnode_sources import api, copied, fill
+from tests.e2e.leafnodes.copied_streams import api, copied, fill
 from tests.support.leafnode_sides import SECONDS, Kind, RealSide, RefjsSide, connected
 from tests.support.manual import sections
 

@@ -14,7 +14,7 @@ from refjs.core.types.units import SECOND
 from refjs.core.wire import client as wire
 from refjs.testing.cluster import free_ports
 from tests.e2e.conftest import KINDS
-from tests.e2e.reload.test_reload import Kind
+from tests.e2e.reload.reloading import Kind
 from tests.support.session import Session
 
 _COUNT = 30_000

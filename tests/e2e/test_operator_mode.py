@@ -19,14 +19,8 @@ from nats.aio.msg import Msg
 from refjs.core.account.claims.jwt import decode_base64url
 from refjs.core.types.units import SECOND
 from refjs.testing.identities import (
-    JETSTREAM,
-    UNLIMITED,
-    Key,
     account_key,
     account_token,
-    credentials,
-    operator_key,
-    operator_token,
     token,
     user_key,
     user_token,
@@ -34,6 +28,7 @@ from refjs.testing.identities import (
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 from tests.differential.accounts.operator_cases import shows
 from tests.differential.accounts.security_play import Real
+from tests.e2e.realm import Realm
 from tests.support.waiting import flush_commands
 
 SERVERS = [
@@ -41,33 +36,6 @@ SERVERS = [
     pytest.param(RealServer, id="nats-server", marks=pytest.mark.peer),
 ]
 Start = Callable[..., ServerProcess]
-
-
-class Realm:
-    """An operator with a system account and one ordinary account."""
-
-    def __init__(self) -> None:
-        self.operator, self.system, self.account = operator_key(), account_key(), account_key()
-        self.claimed = operator_token(self.operator)
-
-    def config(self, resolver: str, **body: object) -> str:
-        """Return the configuration of a server that trusts the operator."""
-        limits = {**UNLIMITED, **JETSTREAM}
-        account = account_token(self.account, self.operator, name="A", **{"limits": limits, **body})
-        return f"""
-            operator: {self.claimed}
-            system_account: {self.system.public}
-            resolver: {resolver}
-            resolver_preload {{
-                {self.system.public}: {account_token(self.system, self.operator, name="SYS")}
-                {self.account.public}: {account}
-            }}"""
-
-    def credentials(self, path: Path, account: Key, **body: object) -> str:
-        """Write the credentials of a new user, and return the file name."""
-        key = user_key()
-        path.write_text(credentials(user_token(key, account, **body), key))
-        return str(path)
 
 
 async def connect(server: ServerProcess, **options: object) -> Client:

@@ -13,7 +13,7 @@ from typing import Final
 import pytest
 
 from refjs.testing.peer import RealServer, RefjsServer, ServerNotReadyError, ServerProcess
-from tests.interop.test_nats_command import ask
+from tests.interop.nats_output import ask
 from tests.support.earlier_servers import find_release
 
 pytestmark = [pytest.mark.interop, pytest.mark.peer("2.15.4")]

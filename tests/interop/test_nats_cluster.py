@@ -12,7 +12,7 @@ import pytest
 
 from refjs.testing.cluster import ClusterProcesses
 from refjs.testing.peer import RealServer, RefjsServer
-from tests.interop.test_nats_command import ask, without_numbers
+from tests.interop.nats_output import ask, without_numbers
 
 pytestmark = [pytest.mark.interop, pytest.mark.peer]
 

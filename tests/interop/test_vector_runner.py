@@ -18,7 +18,7 @@ from refjs.conform.reports.as_vector import convert_to_vector
 from refjs.conform.traces.builder import has_pause
 from refjs.conform.traces.stored import read_named_cases
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
-from tests.conform.test_in_process import expectations, spoiled
+from tests.conform.spoiled_vectors import expectations, spoiled
 from tests.support.toolchains import node
 
 pytestmark = [pytest.mark.interop, pytest.mark.peer]

@@ -11,31 +11,11 @@ from typing import Final
 import pytest
 
 from refjs.conform.traces.builder import TraceBuilder
-from refjs.conform.traces.trace import Trace
+from tests.search.empty_tokens import ANY_REST, TRANSFORM, search_empty_tokens
 from tests.search.reference import JUDGE
 
 pytestmark = pytest.mark.req("STR-TRF-006")
-
-ANY_REST: Final = (">", "d%.>")
-"""The patterns for which all searches of nats-server agree, in both types of storage."""
-_TRANSFORM: Final = {"src": "%.*.*", "dest": "d%.{{split(1,x)}}.{{split(2,x)}}"}
-"""Replaces each token ``x`` with an empty token."""
 _PATTERNS: Final = (*ANY_REST, "d%.*.*", "d%.*.a", "d%.b.*", "d%.b.>")
-
-
-def search_empty_tokens(pattern: str, storage: str) -> Trace:
-    """Return a trace that stores ``d..a``, ``d.b.a``, ``d.b.`` and ``d..a``, and then searches for ``pattern``."""
-    builder = TraceBuilder()
-    builder.create(subjects=["%.*.*"], subject_transform=_TRANSFORM, storage=storage, allow_direct=True)
-    for subject in ("%.x.a", "%.b.a", "%.b.x", "%.x.a"):
-        builder.publish(subject)
-    for seq in range(6):
-        builder.ask("STREAM.MSG.GET.%S", {"next_by_subj": pattern, "seq": seq})
-        builder.ask("DIRECT.GET.%S", {"next_by_subj": pattern, "seq": seq})
-        builder.ask("DIRECT.GET.%S", {"next_by_subj": pattern, "seq": seq, "batch": 3})
-    builder.ask("STREAM.MSG.GET.%S", {"last_by_subj": pattern})
-    builder.ask("DIRECT.GET.%S", {"multi_last": [pattern]})
-    return builder.trace()
 
 
 @pytest.mark.parametrize("pattern", _PATTERNS)
@@ -50,7 +30,7 @@ def test_get_finds_the_same_subjects_with_empty_tokens_as_the_reference(pattern:
 def test_expected_subject_sequence_with_an_empty_token_matches_the_reference(subject: str) -> None:
     """A publish expects each possible last sequence of ``subject``."""
     builder, header = TraceBuilder(), "Nats-Expected-Last-Subject-Sequence"
-    builder.create(subjects=["%.*.*"], subject_transform=_TRANSFORM, storage="memory")
+    builder.create(subjects=["%.*.*"], subject_transform=TRANSFORM, storage="memory")
     builder.publish("%.x.a")
     builder.publish("%.b.x")
     for seq in range(3):
@@ -65,7 +45,7 @@ def test_consumer_filter_skips_the_same_subjects_with_empty_tokens_as_the_refere
     failures = {}
     for retention, policy in product(("limits", "interest"), ("all", "last", "last_per_subject", "by_start_time")):
         builder = TraceBuilder()
-        builder.create(subjects=["%.*.*"], subject_transform=_TRANSFORM, storage="memory", retention=retention)
+        builder.create(subjects=["%.*.*"], subject_transform=TRANSFORM, storage="memory", retention=retention)
         for name, start in (("C", "all"), ("D", policy)):
             config = {"durable_name": name, "deliver_policy": start, "filter_subjects": filters}
             config |= {"opt_start_time": "2000-01-01T00:00:00Z"} if start == "by_start_time" else {}
@@ -85,7 +65,7 @@ def test_mirror_and_source_copy_the_same_subjects_with_empty_tokens_as_the_refer
     selections = ({"filter_subject": pattern}, {"subject_transforms": [{"src": pattern, "dest": ""}]})
     for selection, is_mirror in product(selections, (False, True)):
         builder, origin = TraceBuilder(), {"name": "%S", **selection}
-        builder.create(subjects=["%.*.*"], subject_transform=_TRANSFORM, storage="memory")
+        builder.create(subjects=["%.*.*"], subject_transform=TRANSFORM, storage="memory")
         for subject in ("%.x.a", "%.b.a", "%.b.x"):
             builder.publish(subject)
         builder.ask("STREAM.CREATE.%C", {"name": "%C", **({"mirror": origin} if is_mirror else {"sources": [origin]})})

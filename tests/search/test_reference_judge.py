@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from itertools import permutations, product
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -15,13 +15,8 @@ from refjs.conform.traces.trace import decode, encode, read
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.reference import Stream
 from refjs.reference.consumer import Consumer
+from tests.search.bad_filters import create_with_bad_filters, put_consumer
 from tests.search.reference import JUDGE, Comparison
-
-
-def put_consumer(builder: TraceBuilder, name: str, **fields: Json) -> None:
-    """Create or update a durable pull consumer with explicit acks."""
-    config: Json = {"durable_name": name, "ack_policy": "explicit", **fields}
-    builder.ask(f"CONSUMER.CREATE.%S.{name}", {"stream_name": "%S", "config": config})
 
 
 def assert_agreement(builder: TraceBuilder) -> None:
@@ -572,16 +567,6 @@ def test_judge_waits_for_the_ack_of_a_repeated_sequence_from_a_recreated_origin(
     found = read(Path(__file__).with_name("found") / "reference-same-sequence-from-recreated-origin.json")
     comparison = Comparison(found)
     assert (comparison.decide().failure, comparison.stopped_by, comparison.seen["copied"]) == ("", "", 2)
-
-
-def create_with_bad_filters(count: int) -> TraceBuilder:
-    """Return steps that try to create a consumer with every order of ``count`` overlapping or invalid filters."""
-    builder = TraceBuilder()
-    builder.create()
-    choices = ("%.x.a", "%.x.*", "%.a b", "%.>", "%..a", "", "%.>.a", "%.*.>.", "%..>", "%.x.*.")
-    for filters in permutations(choices, count):
-        put_consumer(builder, "C", filter_subjects=list(filters))
-    return builder
 
 
 @pytest.mark.parametrize("count", [2, 3])

@@ -18,10 +18,10 @@ from websockets.sync.client import ClientConnection, connect
 from refjs.configuration.options import Limits, ServerOptions, TlsConfig, WebSocketConfig
 from refjs.core.account.config import ConnectionType, SecurityConfig, UserConfig
 from refjs.core.types.units import MILLISECOND
+from tests.server.websocket_checks import TIMEOUT_SECONDS, heard, info, is_let_in
 from tests.support.certificates import Authority
 from tests.support.serving import HOST, Serving, wait_for_log
 
-TIMEOUT_SECONDS = 30.0
 HELLO = b'CONNECT {"verbose":false}\r\n'
 PLAIN = WebSocketConfig(host=HOST, port=-1)
 
@@ -39,32 +39,6 @@ def url(serving: Serving) -> str:
 def open_at(serving: Serving, **options: Any) -> AbstractContextManager[ClientConnection]:  # noqa: ANN401
     opened: AbstractContextManager[ClientConnection] = connect(url(serving), open_timeout=TIMEOUT_SECONDS, **options)
     return opened
-
-
-def heard(connection: ClientConnection, end: bytes) -> bytes:
-    """Return the data received up to ``end``, across any number of WebSocket messages."""
-    data = b""
-    while not data.endswith(end):
-        more = connection.recv(TIMEOUT_SECONDS)
-        assert isinstance(more, bytes)
-        data += more
-    return data
-
-
-def info(connection: ClientConnection) -> dict[str, Any]:
-    said = json.loads(heard(connection, b"\r\n").removeprefix(b"INFO "))
-    assert isinstance(said, dict)
-    return said
-
-
-def is_let_in(connection: ClientConnection, **options: object) -> bool:
-    """Return whether a CONNECT with these options is accepted."""
-    info(connection)
-    connection.send(b"CONNECT %b\r\nPING\r\n" % json.dumps({"verbose": False, **options}).encode())
-    try:
-        return heard(connection, b"\r\n") == b"PONG\r\n"
-    except ConnectionClosedError:
-        return False
 
 
 @pytest.mark.req("CFG-WS-003")

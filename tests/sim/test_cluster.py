@@ -13,7 +13,7 @@ from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.histories.records import AckConfirmed, Completed, Delivered, Mark, Marked
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import Run, run
-from tests.sim.test_raft_group import failed, fingerprints
+from tests.sim.raft_runs import failed, fingerprints
 
 WHOLE = [name for name, scenario in SCENARIOS.items() if scenario.deploy is JetStreamCluster]
 

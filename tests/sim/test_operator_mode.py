@@ -13,7 +13,7 @@ from sim.plans.plan import Plan
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import Run, run
 from tests.compiled_core import needs_interpreted_core
-from tests.sim.test_raft_group import failed
+from tests.sim.raft_runs import failed
 
 SCENARIO = SCENARIOS["operator_mode"]
 MISSES_CHANGES = Plan(40_000, 52_000, (Kill(18_000, 22_000, "n2"),), clients=())

@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-import os
-import subprocess
-import sys
 from bdb import BdbQuit
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
@@ -15,33 +11,10 @@ from refjs.core.raft.config import RaftRules
 from sim.checkers.verdict import Kind
 from sim.deployments.raft_group import RaftGroup
 from sim.scenarios.raft_group import raft_group
-from sim.scenarios.scenario import Run, generate_plan, run
+from sim.scenarios.scenario import generate_plan, run
+from tests.sim.raft_runs import failed, fingerprints
 
 SAFE = raft_group()
-ROOT = Path(__file__).parents[2]
-FINGERPRINT = (
-    "import sys; from sim.search.campaigns.runner import play; print(play(sys.argv[1], int(sys.argv[2])).fingerprint)"
-)
-
-
-def failed(outcome: Run) -> list[str]:
-    """The findings of a run, with their properties."""
-    return [f"{v.property_id}: {finding}" for v in outcome.result.verdicts for finding in v.findings]
-
-
-def fingerprints(scenario: str, seed: int) -> list[str]:
-    """The fingerprint of one run, found by two processes with different hash seeds."""
-    return [
-        subprocess.run(
-            [sys.executable, "-c", FINGERPRINT, scenario, str(seed)],
-            env={**os.environ, "PYTHONHASHSEED": hash_seed, "PYTHONPATH": str(ROOT)},
-            cwd=ROOT,
-            capture_output=True,
-            text=True,
-            check=True,
-        ).stdout.strip()
-        for hash_seed in ("1", "2")
-    ]
 
 
 @pytest.mark.req("CLU-PUB-001", "CLU-PUB-002", "CLU-PUB-004", "CLU-REC-001")

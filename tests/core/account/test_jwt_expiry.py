@@ -10,8 +10,8 @@ from refjs.core.account.external_services import MemoryClaims
 from refjs.core.types.units import SECOND
 from refjs.testing.identities import account_key, account_token, user_key, user_token
 from refjs.testing.virtual import VirtualClient
+from tests.core.broker.callout_service import Service, response, user_of
 from tests.core.broker.operator_world import NOW, World, login
-from tests.core.broker.test_callout import Service, response, user_of
 
 pytestmark = pytest.mark.req("PRO-AUT-004", "PRO-AUT-006")
 

@@ -8,19 +8,13 @@ from typing import Any, Final
 
 import pytest
 
-from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
 from refjs.core.engine.events import LimitsChanged
 from refjs.core.engine.server_quota import JetStreamBounds
 from refjs.core.types.peer_id import peer_id
 from refjs.core.types.units import MINUTE, SECOND
+from tests.core.cluster.advisory_accounts import SECURITY
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
-SECURITY: Final = SecurityConfig(
-    accounts=(
-        AccountConfig("A", users=(UserConfig("a", "a"),), jetstream=JetStreamLimits()),
-        AccountConfig("$SYS", users=(UserConfig("s", "s"),)),
-    )
-)
 ADVISORY: Final = "$JS.EVENT.ADVISORY."
 TYPE: Final = "io.nats.jetstream.advisory.v1."
 STREAM: Final = "/S-"

@@ -15,7 +15,7 @@ from refjs.core.engine.events import OutputChanged
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.testing.virtual import VirtualServer
-from tests.core.replica.test_damage import request
+from tests.core.replica.api_requests import request
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
 pytestmark = pytest.mark.req("CON-DLV-011")

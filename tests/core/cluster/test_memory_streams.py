@@ -14,7 +14,7 @@ from refjs.core.raft.config import RaftRules
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.server.machine.encryption import CHACHA, ConfiguredKeys
-from tests.core.cluster.test_restores import download_backup, invite, upload
+from tests.core.cluster.backup_transfers import download_backup, invite, upload
 from tests.support.cluster_net import LATENCY, Client, ClusterNet, cluster
 from tests.support.stored_memory_streams import keep_memory_streams_on_disk
 

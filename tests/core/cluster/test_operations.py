@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from typing import Any, Final
+from typing import Any
 
 import pytest
 
@@ -12,10 +12,10 @@ from refjs.core.cluster.groups.logs import META
 from refjs.core.cluster.routes.messages import GroupMessage
 from refjs.core.raft.config import RaftRules
 from refjs.core.types.units import MILLISECOND, MINUTE, SECOND, Nanos, ServerId
+from tests.core.cluster.administered_stream import SECURITY, STREAM, create, hurry
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
 TAGS = {name: [tag, f"only-{name}"] for name, tag in zip(("n1", "n2", "n3", "n4", "n5"), "aaabb", strict=True)}
-STREAM = "/S-"
 
 
 @pytest.fixture
@@ -28,17 +28,8 @@ def client(net: ClusterNet) -> Client:
     return net.connect("n1")
 
 
-def create(client: Client, **config: object) -> Any:  # noqa: ANN401 - JSON
-    return client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s.>"], **config})
-
-
 def update(client: Client, **config: object) -> Any:  # noqa: ANN401 - JSON
     return client.api("STREAM.UPDATE.S", {"name": "S", "subjects": ["s.>"], **config})
-
-
-def hurry(client: Client, **config: object) -> bytes:
-    """Send an update request without waiting for the response."""
-    return client.ask("$JS.API.STREAM.UPDATE.S", json.dumps({"name": "S", "subjects": ["s.>"], **config}).encode())
 
 
 def members(client: Client) -> list[str]:
@@ -164,14 +155,6 @@ def test_peer_remove_replaces_a_follower_or_the_leader(net: ClusterNet, client: 
     update(client, num_replicas=5)
     settle(net, client, 5, acked)
     assert client.api("STREAM.PEER.REMOVE.S", {"peer": "n1"})["error"]["err_code"] == 10075
-
-
-SECURITY: Final = SecurityConfig(
-    accounts=(
-        AccountConfig("A", users=(UserConfig("a", "a"),), jetstream=JetStreamLimits()),
-        AccountConfig("$SYS", users=(UserConfig("s", "s"),)),
-    )
-)
 
 
 @pytest.mark.req("CLU-MET-006", "CLU-MET-007", "CLU-MET-009")

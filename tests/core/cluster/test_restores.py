@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import json
-from typing import Any, Final
+from typing import Final
 
 import pytest
 
 from refjs.core.types.log_line import Level
 from refjs.core.types.units import SECOND
+from tests.core.cluster.backup_transfers import CHUNK, KIB, download_backup, feed, invite, upload
 from tests.support.cluster_net import Client, ClusterNet, cluster
 from tests.support.real_backup import BACKUP
 
-KIB: Final = 1 << 10
-CHUNK: Final = 128 * KIB
 STREAM: Final = "/T-"
 NO_RESPONDERS: Final = b"NATS/1.0 503\r\n"
 
@@ -26,36 +25,6 @@ def net() -> ClusterNet:
 @pytest.fixture
 def client(net: ClusterNet) -> Client:
     return net.connect("n1")
-
-
-def download_backup(net: ClusterNet, client: Client) -> bytes:
-    """Request a backup of stream S, and return it."""
-    client.sub("to")
-    client.api("STREAM.SNAPSHOT.S", {"deliver_subject": "to"})
-    net.run(SECOND)
-    return b"".join(client.take())
-
-
-def invite(client: Client, name: str = "T", **config: object) -> str:
-    """Request a restore, and return the subject to which the backup must be sent."""
-    wanted = {"name": name, "subjects": [f"{name}.>"], "num_replicas": 3, **config}
-    target: str = client.api(f"STREAM.RESTORE.{name}", {"config": wanted, "state": {}})["deliver_subject"]
-    assert target.startswith(f"$JS.SNAPSHOT.RESTORE.{name}.")
-    return target
-
-
-def feed(client: Client, target: str, backup: bytes) -> None:
-    """Send a backup, or a part of one."""
-    for at in range(0, len(backup), CHUNK):
-        answer = client.request(target, backup[at : at + CHUNK])
-        assert answer is not None
-        assert answer.body == b""
-
-
-def upload(client: Client, target: str, backup: bytes) -> Any:  # noqa: ANN401 - JSON
-    """Send a whole backup, and return the final response."""
-    feed(client, target, backup)
-    return client.store(target)
 
 
 @pytest.mark.req("STR-CFG-037", "STR-CRT-003")

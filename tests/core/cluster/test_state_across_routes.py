@@ -17,7 +17,7 @@ from refjs.core.account.config import (
 )
 from refjs.core.engine.events import SecurityChanged
 from refjs.core.types.units import SECOND
-from tests.core.cluster.test_advisories import SECURITY
+from tests.core.cluster.advisory_accounts import SECURITY
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
 

@@ -12,7 +12,7 @@ from refjs.core.types.config import AckPolicy, ConsumerConfig
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.rule_set import RULES_10, RULES_11
 from refjs.core.types.units import SECOND, Seq
-from tests.core.consumer.test_reset import consumer_at, deliver
+from tests.core.consumer.delivering_consumer import consumer_at, deliver
 
 
 def ack(consumer: Consumer, seq: Seq, consumer_seq: Seq, second: int) -> list[Seq]:

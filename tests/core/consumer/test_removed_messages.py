@@ -8,7 +8,7 @@ from refjs.core.consumer.consumer import Consumer
 from refjs.core.consumer.entries import ExhaustDeliveries
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.units import SECOND, Seq
-from tests.core.consumer.test_reset import consumer_at, deliver
+from tests.core.consumer.delivering_consumer import consumer_at, deliver
 
 
 def remove(consumer: Consumer, seq: Seq, *, purged: bool = False) -> tuple[Seq, Seq, int, int] | None:

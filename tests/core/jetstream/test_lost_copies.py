@@ -11,7 +11,7 @@ from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.units import SECOND
 from refjs.core.wire import headers
 from refjs.testing.virtual import VirtualServer
-from tests.core.replica.test_damage import request
+from tests.core.replica.api_requests import request
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
 pytestmark = pytest.mark.req("STR-SRC-016")

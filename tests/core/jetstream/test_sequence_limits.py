@@ -13,8 +13,8 @@ from refjs.core.stream.sequence_limits import COPIED_TOO_FAR, LAST_COPIED, LAST_
 from refjs.core.types.config import StreamConfig
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.units import SECOND
-from tests.core.jetstream.test_sources import Origin
-from tests.core.jetstream.test_stream_rules import Asker
+from tests.core.jetstream.asker import Asker
+from tests.core.jetstream.scripted_origin import Origin
 
 FAR: Final = 2**64 - 1
 INT64: Final = 2**63 - 1

@@ -16,22 +16,10 @@ from refjs.core.wire import client as wire
 from refjs.core.wire import headers
 from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.testing.virtual import VirtualServer
+from tests.core.replica.api_requests import request
 from tests.support.failing_disk import FailingDisk
 
 META = "meta.d/log"
-
-
-def request(server: VirtualServer, subject: bytes, body: object = None) -> dict[str, object]:
-    """Return the one JSON answer to a request."""
-    client = server.connect()
-    payload = b"" if body is None else json.dumps(body).encode()
-    client.send(wire.connect(b'{"verbose":false,"pedantic":false}') + wire.sub(b"inbox", b"1"))
-    client.send(wire.pub(subject, payload, b"inbox"))
-    events = ClientParser().feed(client.receive())
-    (answer,) = [event for event in events if isinstance(event, MsgReceived)]
-    found: dict[str, object] = json.loads(answer.payload)
-    client.close()
-    return found
 
 
 def _with_stream() -> tuple[VirtualServer, MemoryDisk]:

@@ -8,8 +8,8 @@ from typing import Final
 import pytest
 
 from refjs.core.types.units import SECOND
+from tests.core.storage.failing_reads import Rig
 from tests.core.storage.model import judge
-from tests.core.storage.test_read_errors import Rig
 
 pytestmark = pytest.mark.req("STR-SEQ-004")
 

@@ -7,7 +7,7 @@ from typing import Any, Final
 import pytest
 
 from refjs.core.types.units import SECOND
-from tests.core.cluster.test_restores import download_backup, invite, upload
+from tests.core.cluster.backup_transfers import download_backup, invite, upload
 from tests.core.storage.model import judge
 from tests.core.storage.model.schedule import Deployment
 from tests.core.storage.model.session import Session

@@ -8,93 +8,15 @@ from typing import Any, Final
 
 import pytest
 
-from refjs.core.storage.cipher import NoKeys
 from refjs.core.storage.disk import Unreadable
 from refjs.core.types.units import SECOND
 from refjs.core.wire import headers
-from tests.core.storage.model import judge
-from tests.core.storage.model.servers import Servers
-from tests.support.cluster_net import Client
+from tests.core.storage.failing_reads import ALL, COUNT, Rig
 
 pytestmark = pytest.mark.req("STR-SEQ-004", "EVT-MON-007")
-
-_COUNT: Final = 12
-_ALL: Final = [b"body %02d" % seq for seq in range(1, _COUNT + 1)]
 _LAYOUTS: Final = pytest.mark.parametrize(
     ("size", "replicas"), [(1, 1), (3, 1), (3, 3)], ids=["standalone", "one replica", "three replicas"]
 )
-
-
-class Rig:
-    """Servers with a stream ``S`` whose messages are only on disk, and a stream ``T``."""
-
-    def __init__(self, size: int = 1, replicas: int = 1, *, block: bytes = b"", **config: object) -> None:
-        options = {"sync_always": True, "capacity": -1, "compact_entries": 5}
-        self.servers = servers = Servers(size, 1, NoKeys(), options)
-        if size > 1:
-            servers.elect()
-            servers.run(2 * SECOND)
-        client = servers.connect("n1")
-        config |= {"name": "S", "subjects": ["s"], "num_replicas": replicas, "allow_direct": True}
-        assert "error" not in client.api("STREAM.CREATE.S", config)
-        assert "error" not in client.api("STREAM.CREATE.T", {"name": "T", "subjects": ["t"], "num_replicas": replicas})
-        client.store("t", b"first")
-        for body in _ALL:
-            client.request("s", b"" if block else body, block)
-        client.api("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"name": "C", "durable_name": "C"}})
-        servers.run(60 * SECOND)
-        for name in servers.names:
-            servers.restart(name)
-        servers.settle()
-        servers.run(10 * SECOND)
-        servers.lines.clear()
-
-    def connect(self) -> Client:
-        return self.servers.connect(self.servers.serving())
-
-    def fail_reads(self, *, has_index: bool = True) -> None:
-        """Begin an outage of all disks. ``has_index`` means that the index pages are in memory."""
-        for host in self.servers.hosts().values():
-            store = host.replica.stream.store
-            assert store.pages is not None
-            store.first()
-            judge._bodies_of(store).segments._clear_caches()
-            while store.pages._loaded and not has_index:
-                store.pages._unload_page(store.pages._loaded.popitem()[1])
-            judge._bodies_of(store).segments.flush()
-        for drive in self.servers.drives.values():
-            drive.reads_left = 0
-
-    def break_sector(self, seq: int) -> None:
-        """Make the record of one message unreadable for good on the leader."""
-        name = self.servers.serving()
-        self.servers.drives[name].bad_range = judge.places_of(self.servers, name)[seq][0]
-        judge._bodies_of(self.servers.hosts()[name].replica.stream.store).segments._clear_caches()
-
-    def end_outage(self) -> None:
-        for drive in self.servers.drives.values():
-            drive.reads_left = -1
-        self.servers.run(4 * SECOND)
-        self.servers.settle()
-
-    def pull_all(self) -> Client:
-        client = self.connect()
-        client.sub("pulled")
-        client.pub("$JS.API.CONSUMER.MSG.NEXT.S.C", b'{"batch": %d}' % _COUNT, "pulled")
-        return client
-
-    def list_lines(self, name: str) -> list[str]:
-        return [
-            line.text
-            for who, line in self.servers.lines
-            if who == name and line.text.startswith("JetStream stream '$G > S'")
-        ]
-
-    def check_nothing_lost(self) -> None:
-        for name, host in self.servers.hosts().items():
-            assert [each.payload() for each in host.replica.stream.store.messages()] == _ALL
-            assert self.servers.run_until(lambda name=name: self.servers.health(name) == (200, ""))  # type: ignore[misc]
-        assert not [line.text for _, line in self.servers.lines if " lost" in line.text]
 
 
 def _error_of(reply: Any) -> tuple[int, str]:  # noqa: ANN401 - JSON
@@ -115,7 +37,7 @@ def test_pull_during_an_outage_waits_and_loses_nothing(size: int, replicas: int,
     assert (status, "'$G > S' cannot be read" in error, "input/output error" in error) == (503, True, True)
     assert rig.connect().store("t", b"other")["seq"] == 2
     rig.end_outage()
-    assert client.take() == _ALL
+    assert client.take() == ALL
     rig.check_nothing_lost()
     began, ended = rig.list_lines(leader)
     assert ("waits for the disk" in began, "no longer waits" in ended) == (True, True)
@@ -129,7 +51,7 @@ def test_long_outage_of_all_disks_loses_nothing(size: int, replicas: int) -> Non
     client = rig.pull_all()
     rig.servers.run(20 * SECOND)
     rig.end_outage()
-    assert client.take() == _ALL
+    assert client.take() == ALL
     rig.check_nothing_lost()
 
 
@@ -157,7 +79,7 @@ def test_mirror_waits_for_an_origin_that_cannot_be_read() -> None:
     client.api("STREAM.CREATE.M", {"name": "M", "mirror": {"name": "S"}}, timeout=2 * SECOND)
     rig.end_outage()
     rig.servers.run(15 * SECOND)
-    assert client.api("STREAM.INFO.M")["state"]["messages"] == _COUNT
+    assert client.api("STREAM.INFO.M")["state"]["messages"] == COUNT
     rig.check_nothing_lost()
 
 
@@ -171,7 +93,7 @@ def test_backup_during_an_outage_waits_and_omits_nothing() -> None:
     rig.servers.run(3 * SECOND)
     rig.end_outage()
     content = b"".join(client.take())
-    assert [content.count(body) for body in _ALL] == [1] * _COUNT
+    assert [content.count(body) for body in ALL] == [1] * COUNT
 
 
 def test_counter_refuses_an_increment_during_an_outage_and_keeps_its_total() -> None:
@@ -184,7 +106,7 @@ def test_counter_refuses_an_increment_during_an_outage_and_keeps_its_total() -> 
     rig.end_outage()
     replies.append(client.request("s", b"", increment))
     refused, stored = [json.loads(each.payload) for each in replies if each is not None]
-    assert (_error_of(refused)[0], stored["val"]) == (10077, str(_COUNT + 1))
+    assert (_error_of(refused)[0], stored["val"]) == (10077, str(COUNT + 1))
 
 
 @_LAYOUTS
@@ -199,7 +121,7 @@ def test_entry_that_needs_an_unreadable_index_page_is_applied_after_the_outage(s
     assert client.store("t", b"other")["seq"] == 2
     rig.end_outage()
     for host in rig.servers.hosts().values():
-        assert [each.payload() for each in host.replica.stream.store.messages()] == [*_ALL, b"new"]
+        assert [each.payload() for each in host.replica.stream.store.messages()] == [*ALL, b"new"]
     assert len(rig.list_lines(client.server)) == 2
 
 
@@ -238,11 +160,11 @@ def test_deleting_a_message_on_a_bad_sector_lets_the_consumer_continue(size: int
     rig.break_sector(5)
     client = rig.pull_all()
     rig.servers.run(10 * SECOND)
-    assert client.take() == _ALL[:4]
+    assert client.take() == ALL[:4]
     assert "message 5" in rig.servers.health(client.server)[1]
     assert rig.connect().api("STREAM.MSG.DELETE.S", {"seq": 5, "no_erase": True})["success"]
     rig.servers.run(4 * SECOND)
-    assert client.take() == _ALL[5:]
+    assert client.take() == ALL[5:]
     assert rig.servers.health(client.server) == (200, "")
 
 
@@ -252,5 +174,5 @@ def test_replica_fetches_a_message_on_a_bad_sector_from_its_peers() -> None:
     rig.break_sector(5)
     client = rig.pull_all()
     rig.servers.run(10 * SECOND)
-    assert client.take() == _ALL
+    assert client.take() == ALL
     rig.check_nothing_lost()

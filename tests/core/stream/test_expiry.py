@@ -13,7 +13,7 @@ from refjs.core.types.config import StreamConfig
 from refjs.core.types.steps import finish
 from refjs.core.types.units import SECOND
 from refjs.core.wire import headers
-from tests.core.stream.test_stream import T0, configure, publish, seqs, stream_of
+from tests.core.stream.small_streams import T0, configure, publish, seqs, stream_of
 
 
 def written(expiry: Expiry) -> bytes:

@@ -12,7 +12,7 @@ from refjs.core.types.config import StreamConfig
 from refjs.core.types.profile import profile
 from refjs.core.types.units import SECOND
 from refjs.core.wire import headers
-from tests.core.stream.test_stream import T0, publish, stream_of
+from tests.core.stream.small_streams import T0, publish, stream_of
 
 
 def why(outcome: Outcome) -> ApiError | None:

@@ -13,7 +13,7 @@ import pytest
 from refjs.testing.peer import RealServer, ServerProcess
 from tests.differential.accounts.security_play import Real, connect
 from tests.differential.config.conf_checker import real_verdict
-from tests.differential.config.test_config_blocks import our_verdict
+from tests.differential.config.verdicts import our_verdict
 from tests.differential.following import FollowingServer
 from tests.differential.monitoring import fetch
 

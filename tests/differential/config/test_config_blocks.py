@@ -12,9 +12,9 @@ import pytest
 from refjs.configuration.values import ConfigError
 from refjs.server.settings.check import check
 from refjs.server.settings.top import read_config
-from refjs.server.settings.unsupported import Tolerance, refuse_unsupported_settings
 from refjs.testing.peer import RealServer, ServerNotReadyError
 from tests.differential.config.conf_checker import real_verdict
+from tests.differential.config.verdicts import our_verdict
 from tests.support.conf_blocks import BLOCKS, MORE, VALUES
 
 pytestmark = pytest.mark.peer
@@ -27,8 +27,6 @@ _ANYWHERE: Final = re.compile(
     re.MULTILINE,
 )
 """Errors for which nats-server reports the location of an arbitrary field of the block."""
-
-_ONLY_AT_THE_START: Final = "error resolving system account: account missing"
 _ORDERS: Final = 20
 """How often nats-server is retried. The chance of missing one of two orders is one in a million."""
 
@@ -57,22 +55,6 @@ def real_complaints(path: Path, ours: set[str]) -> set[str]:
             break
         real = shown(real_verdict(path))
     return real
-
-
-def our_verdict(path: Path, *, together: bool = False) -> str:
-    """Return the result of refjs for a file. ``together`` also checks for conflicts, as ``-t`` does since 2.15.3."""
-    try:
-        options = read_config(path.name)
-        if together and not options.config_warnings:
-            check(options)
-    except ConfigError as error:
-        return str(error)
-    try:
-        check(options)
-        refuse_unsupported_settings(options.not_served, Tolerance.NONE)
-    except ConfigError as error:
-        return options.config_digest if str(error) == _ONLY_AT_THE_START else str(error)
-    return options.config_warnings or options.config_digest
 
 
 def texts(frame: str) -> Iterator[str]:

@@ -18,7 +18,7 @@ from typing import Final
 import pytest
 
 from tests.differential.config.conf_checker import real_verdict
-from tests.differential.config.test_config_blocks import our_verdict
+from tests.differential.config.verdicts import our_verdict
 from tests.released_server import MODULE
 from tests.support.conf_blocks import BLOCKS
 

@@ -16,9 +16,9 @@ from tests.differential.layouts.deployment import Deployment, Network
 from tests.differential.layouts.pool import Servers
 from tests.differential.layouts.service_client import CALLOUT
 from tests.differential.monitoring import Json, comparable
+from tests.differential.monitoring_pages import PAGES
 from tests.differential.system_client import SystemClient
-from tests.differential.test_monitoring import PAGES
-from tests.differential.test_system_requests import ABOUT_ACCOUNTS, CONFIG, OF_SERVER
+from tests.differential.system_requests import ABOUT_ACCOUNTS, CONFIG, OF_SERVER
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.layouts("cluster", "operator", "callout", "leaf")

@@ -21,15 +21,15 @@ from refjs.conform.traces import trace
 from refjs.conform.traces.run import normalized_refjs_replies
 from refjs.conform.traces.trace import Trace
 from refjs.testing.peer import RealServer
-from tests.search.test_empty_tokens import ANY_REST, search_empty_tokens
-from tests.search.test_expiry_order import HEADERS, expire_together
-from tests.search.test_first_search import TRACES as FIRST_SEARCHES
-from tests.search.test_header_pairs import WAYS, generate_header_pairs
-from tests.search.test_no_wait_behind_requests import BATCH_PAIRS, pull_behind_requests
-from tests.search.test_reference_judge import create_with_bad_filters
-from tests.search.test_schedule_endings import generate_endings
-from tests.search.test_skipped_rollups import TRACES as SKIPPED_ROLLUPS
-from tests.search.test_source_start_updates import generate_start_updates
+from tests.search.bad_filters import create_with_bad_filters
+from tests.search.empty_tokens import ANY_REST, search_empty_tokens
+from tests.search.expiry_order import HEADERS, expire_together
+from tests.search.first_search import TRACES as FIRST_SEARCHES
+from tests.search.header_pairs import WAYS, generate_header_pairs
+from tests.search.no_wait_behind_requests import BATCH_PAIRS, pull_behind_requests
+from tests.search.schedule_endings import generate_endings
+from tests.search.skipped_rollups import TRACES as SKIPPED_ROLLUPS
+from tests.search.source_start_updates import generate_start_updates
 
 CORPUS: Final = sorted((Path(__file__).parent / "traces").glob("*.json"))
 MIXED: Final = Path(__file__).with_name("mixed_traces.jsonl.gz")

@@ -17,9 +17,9 @@ from nats.aio.client import Client
 
 from refjs.testing.peer import RefjsServer, ServerProcess
 from tests.control.helpers import coroutine
-from tests.e2e.cluster.test_health_checks import fetch_page
-from tests.e2e.cluster.test_storage_faults import SUBJECT, running_stream
-from tests.e2e.cluster.test_upgrade import _api, _is_healthy
+from tests.e2e.cluster.busy_stream import SUBJECT, running_stream
+from tests.e2e.cluster.health_pages import fetch_page
+from tests.e2e.cluster.upgraded_cluster import api, is_healthy
 from tests.support.cluster_load import STREAM, connect
 from tests.support.released_refjs import check_out
 from tests.support.store_files import corrupt
@@ -43,7 +43,7 @@ def failing_reads(server: ServerProcess, errno: str) -> Iterator[None]:
 
 async def read_messages(client: Client, last_seq: int) -> dict[int, Any]:
     """Return the stored messages as the API shows them."""
-    state = (await _api(client, f"STREAM.INFO.{STREAM}"))["state"]
+    state = (await api(client, f"STREAM.INFO.{STREAM}"))["state"]
     seqs = range(max(state["first_seq"], 1), last_seq + 1)
     replies = [await client.request(f"$JS.API.STREAM.MSG.GET.{STREAM}", b'{"seq": %d}' % seq) for seq in seqs]
     return {seq: reply.data for seq, reply in zip(seqs, replies, strict=True) if b'"error"' not in reply.data}
@@ -79,7 +79,7 @@ async def test_flipped_bit_in_a_consumer_keeps_the_messages_of_an_interest_strea
     """Every copy of the consumer's configuration gets the flipped bit in turn."""
     async with running_stream(1, retention="interest") as stream:
         config = {"durable_name": "C", "description": "the only consumer", "ack_policy": "explicit"}
-        await _api(stream.client, f"CONSUMER.CREATE.{STREAM}.C", {"stream_name": STREAM, "config": config})
+        await api(stream.client, f"CONSUMER.CREATE.{STREAM}.C", {"stream_name": STREAM, "config": config})
         await stream.fill(100, 32)
         expected, store = await read_messages(stream.client, 100), stream.servers["n1"].store_dir
         await stream.restart()
@@ -96,7 +96,7 @@ async def test_flipped_bit_in_a_consumer_keeps_the_messages_of_an_interest_strea
         for path in copies:
             await stream.restart(partial(damage, path))
             assert await read_messages(stream.client, 100) == expected
-            assert (await _api(stream.client, f"CONSUMER.INFO.{STREAM}.C"))["num_pending"] == 100
+            assert (await api(stream.client, f"CONSUMER.INFO.{STREAM}.C"))["num_pending"] == 100
 
 
 @coroutine
@@ -118,9 +118,9 @@ async def test_file_size_limit_skips_compression_and_serves_the_messages() -> No
     noise, limits = random.Random(1), resource.getrlimit(resource.RLIMIT_FSIZE)
     async with running_stream(1) as stream:
         await stream.publish(noise.randbytes(4_000) for _ in range(1_000))
-        server, info = stream.servers["n1"], await _api(stream.client, f"STREAM.INFO.{STREAM}")
+        server, info = stream.servers["n1"], await api(stream.client, f"STREAM.INFO.{STREAM}")
         resource.prlimit(server.pid, resource.RLIMIT_FSIZE, (1_500_000, limits[1]))
-        await _api(stream.client, f"STREAM.UPDATE.{STREAM}", info["config"] | {"compression": "s2"})
+        await api(stream.client, f"STREAM.UPDATE.{STREAM}", info["config"] | {"compression": "s2"})
         try:  # The next process inherits the limit.
             await stream.restart(lambda: resource.setrlimit(resource.RLIMIT_FSIZE, (1_500_000, limits[1])))
         finally:
@@ -128,7 +128,7 @@ async def test_file_size_limit_skips_compression_and_serves_the_messages() -> No
         await asyncio.sleep(2)
         await stream.fill(10, 100)
         await stream.check()
-        assert _is_healthy(server)
+        assert is_healthy(server)
 
 
 @pytest.mark.needs("git")
@@ -143,13 +143,13 @@ async def test_upgrade_from_0_3_0_keeps_the_outcomes_of_its_rules(tmp_path: Path
 
     async def read_last_messages(client: Client) -> list[Any]:
         gets = {STREAM: "t.>", "SCHEDULES": "s.fired"}
-        return [await _api(client, f"STREAM.MSG.GET.{name}", {"last_by_subj": each}) for name, each in gets.items()]
+        return [await api(client, f"STREAM.MSG.GET.{name}", {"last_by_subj": each}) for name, each in gets.items()]
 
     with RefjsServer(package_root=check_out("0.3.0", tmp_path / "old"), store_dir=tmp_path / "store") as server:
         client = await connect([server.url])
         for name, config in configs.items():
-            await _api(client, f"STREAM.CREATE.{name}", {"name": name, **config})
-        await _api(client, f"CONSUMER.CREATE.{STREAM}.C", {"stream_name": STREAM, "config": {"durable_name": "C"}})
+            await api(client, f"STREAM.CREATE.{name}", {"name": name, **config})
+        await api(client, f"CONSUMER.CREATE.{STREAM}.C", {"stream_name": STREAM, "config": {"durable_name": "C"}})
         await client.request("t.a", b"stored")
         await client.request("t.x", b"dropped")
         fired = {"Nats-Schedule": "@at 2020-01-01T00:00:00Z", "Nats-Schedule-Target": "s.fired", "Empty": ""}

@@ -3,36 +3,19 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import shutil
 import signal
-import urllib.request
-from typing import Any
-from urllib.error import HTTPError
 
 import pytest
 
 from refjs.testing.cluster import ClusterProcesses
-from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
+from refjs.testing.peer import ServerProcess
 from tests.control.helpers import coroutine
+from tests.e2e.cluster.health_pages import KINDS, fetch_page
 from tests.support.cluster_load import connect, create_stream
 from tests.support.waiting import until_async
 
-KINDS = [
-    pytest.param(RefjsServer, id="refjs"),
-    pytest.param(RealServer, id="nats-server", marks=pytest.mark.peer("2.15.4")),
-]
 LISTENERS = "websocket { listen: '127.0.0.1:-1', no_tls: true }\nleafnodes { listen: '127.0.0.1:-1' }"
-
-
-def fetch_page(server: ServerProcess, path: str) -> tuple[int, Any]:
-    """Return the status code and the JSON body of a monitoring page."""
-    try:
-        with urllib.request.urlopen(f"{server.monitor_url}/{path}", timeout=5) as response:
-            return response.status, json.load(response)
-    except HTTPError as error:
-        with error:
-            return error.code, json.load(error)
 
 
 @pytest.mark.req("EVT-MON-007")

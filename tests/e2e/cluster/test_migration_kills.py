@@ -14,7 +14,7 @@ import pytest
 
 from refjs.core.storage import segments, write_ahead_log
 from refjs.testing.peer import RefjsServer, ServerProcess
-from tests.e2e.cluster.test_upgrade import _api
+from tests.e2e.cluster.upgraded_cluster import api
 from tests.support.cluster_load import TIMEOUT, connect
 from tests.support.released_refjs import MixedCluster, check_out
 
@@ -29,7 +29,7 @@ async def _fill(url: str, replicas: int) -> None:
     client = await connect([url])
     for number in range(STREAMS):
         name = f"S{number}"
-        await _api(client, f"STREAM.CREATE.{name}", {"name": name, "num_replicas": replicas, "allow_direct": True})
+        await api(client, f"STREAM.CREATE.{name}", {"name": name, "num_replicas": replicas, "allow_direct": True})
         for seq in range(1, MESSAGES + 1):
             await client.jetstream().publish(name, f"{name} {seq}".encode(), timeout=TIMEOUT)
     await client.close()
@@ -39,7 +39,7 @@ async def _verify(url: str) -> None:
     client = await connect([url])
     for number in range(STREAMS):
         name = f"S{number}"
-        assert (await _api(client, f"STREAM.INFO.{name}"))["state"]["messages"] == MESSAGES
+        assert (await api(client, f"STREAM.INFO.{name}"))["state"]["messages"] == MESSAGES
         for seq in range(1, MESSAGES + 1):
             assert (await client.jetstream(timeout=TIMEOUT).get_msg(name, seq)).data == f"{name} {seq}".encode()
     await client.close()

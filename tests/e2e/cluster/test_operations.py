@@ -20,7 +20,7 @@ from nats.errors import Error
 from refjs.testing.cluster import ClusterProcesses, free_ports
 from refjs.testing.peer import ServerProcess
 from tests.control.helpers import coroutine
-from tests.e2e.cluster.test_health_checks import KINDS, fetch_page
+from tests.e2e.cluster.health_pages import KINDS, fetch_page
 from tests.support.cluster_load import connect, create_stream
 from tests.support.waiting import flush_commands, until_async
 

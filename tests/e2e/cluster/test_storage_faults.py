@@ -7,142 +7,32 @@ import json
 import random
 import re
 import shutil
-import signal
 import subprocess
 import sys
 import time
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import pytest
-from nats.aio.client import Client
-from nats.errors import Error
 from nats.js.errors import APIError
 
 from benchmarks.catch_up import Usage
 from refjs.core.storage.segment_names import NUMBER_MAX
-from refjs.testing.cluster import ClusterProcesses
 from refjs.testing.peer import RefjsServer, ServerProcess
 from tests.control.helpers import coroutine
-from tests.e2e.cluster.test_health_checks import fetch_page
-from tests.e2e.cluster.test_upgrade import _api, _is_healthy, _lead
-from tests.support.cluster_load import STREAM, TIMEOUT, connect
+from tests.e2e.cluster.busy_stream import CRASH, SUBJECT, Stream, payload, running_stream
+from tests.e2e.cluster.health_pages import fetch_page
+from tests.e2e.cluster.upgraded_cluster import api, is_healthy
+from tests.support.cluster_load import STREAM, connect
 from tests.support.store_files import corrupt, files_with, overwrite, read_files
 from tests.support.waiting import flush_commands, until_async
 
 pytestmark = pytest.mark.slow
 
 MIB: Final = 1 << 20
-SUBJECT: Final = f"{STREAM}.x"
-_CRASH: Final = re.compile(r"Traceback|\[FTL\]")
 _needs_proc: Final = pytest.mark.skipif(not Path("/proc/self/io").exists(), reason="the measurement needs /proc")
-
-
-def payload(seq: int, size: int) -> bytes:
-    """Return a payload that a search of the files finds only for this sequence."""
-    return (b"<message %d>" % seq).ljust(size, b".")
-
-
-class Stream:
-    """A file stream on running servers, with the messages that it must hold."""
-
-    def __init__(self, client: Client, servers: dict[str, ServerProcess]) -> None:
-        self.client = client
-        self.servers = servers
-        self.expected: dict[int, bytes] = {}
-        self.last_seq = 0
-
-    async def publish(self, payloads: Iterable[bytes]) -> None:
-        """Publish in bursts. Each burst is one socket write, and only its last message asks for an ack."""
-        pending = list(payloads)
-        for start in range(0, len(pending), 512):
-            *quiet, last = burst = pending[start : start + 512]
-            for each in quiet:
-                await self.client.publish(SUBJECT, each)
-            ack = await self.client.jetstream().publish(SUBJECT, last, timeout=TIMEOUT)
-            self.expected |= dict(enumerate(burst, self.last_seq + 1))
-            self.last_seq += len(burst)
-            assert ack.seq == self.last_seq
-
-    async def fill(self, count: int, size: int) -> None:
-        """Publish ``count`` distinct messages of ``size`` bytes."""
-        await self.publish(payload(self.last_seq + 1 + number, size) for number in range(count))
-
-    async def erase(self, seq: int) -> None:
-        """Securely delete a message."""
-        await _api(self.client, f"STREAM.MSG.DELETE.{STREAM}", {"seq": seq}, done_if=10043)
-        del self.expected[seq]
-
-    async def consume(self) -> dict[int, bytes]:
-        """Return what a new consumer receives, up to the last expected message."""
-        config = {"ack_policy": "none", "inactive_threshold": 60 * 10**9, "deliver_policy": "all"}
-        name = (await _api(self.client, f"CONSUMER.CREATE.{STREAM}", {"stream_name": STREAM, "config": config}))["name"]
-        pulls = await self.client.jetstream().pull_subscribe_bind(name, STREAM)
-        received, last, deadline = dict[int, bytes](), max(self.expected), time.monotonic() + TIMEOUT
-        while last not in received:
-            assert time.monotonic() < deadline, f"the consumer stalls after {len(received)} messages"
-            with suppress(Error, TimeoutError):
-                received |= {each.metadata.sequence.stream: each.data for each in await pulls.fetch(1000, timeout=1)}
-                deadline = time.monotonic() + TIMEOUT
-        await pulls.unsubscribe()
-        return received
-
-    async def lead(self, name: str) -> None:
-        """Make a server the stream's leader, unless it is standalone."""
-        if len(self.servers) > 1:
-            await _lead(self.client, STREAM, name)
-
-    async def check(self, *names: str) -> None:
-        """Assert that each named replica, or else every replica, serves exactly the expected messages."""
-        for name in names or self.servers:
-            await self.lead(name)
-            received = await self.consume()
-            assert sorted(seq for seq, _ in received.items() ^ self.expected.items()) == [], name
-            assert (await _api(self.client, f"STREAM.INFO.{STREAM}"))["state"]["messages"] == len(self.expected)
-
-    async def settle(self, *names: str) -> None:
-        """Wait until each named server, or else every server, is healthy and has applied all changes."""
-        for name in names or self.servers:
-            await until_async(partial(self._is_current, self.servers[name]), f"{name} is current")
-
-    def _is_current(self, server: ServerProcess) -> bool:
-        assert server.running, server.log
-        return _is_healthy(server) and fetch_page(server, "jsz")[1]["messages"] == len(self.expected)
-
-    async def restart(self, meanwhile: Callable[[], object] = lambda: None, *, kill: bool = False) -> None:
-        """Stop or kill all servers, and start them again."""
-        await self.client.close()
-        for server in self.servers.values():
-            server.stop(signal.SIGKILL if kill else signal.SIGTERM)
-            assert not _CRASH.search(server.log), server.log
-        meanwhile()
-        for server in self.servers.values():
-            server.start()
-        self.client = await connect([self.servers["n1"].url])
-
-
-@asynccontextmanager
-async def running_stream(
-    replicas: int,
-    kind: Callable[..., ServerProcess] = RefjsServer,
-    **config: Any,  # noqa: ANN401 - JSON values
-) -> AsyncIterator[Stream]:
-    """Create a stream on a standalone server or on a cluster. The client is connected to the leader, ``n1``."""
-    with kind("-m", "-1") if replicas == 1 else ClusterProcesses(kind, replicas, "-m", "-1") as started:
-        servers = started.servers if isinstance(started, ClusterProcesses) else {"n1": started}
-        stream = Stream(await connect([servers["n1"].url]), servers)
-        try:
-            config |= {"name": STREAM, "subjects": [SUBJECT], "num_replicas": replicas}
-            await _api(stream.client, f"STREAM.CREATE.{STREAM}", config)
-            await stream.lead("n1")
-            yield stream
-            assert not _CRASH.search(started.log)
-        finally:
-            print(started.log)  # pytest shows it if the test fails.
-            await stream.client.close()
 
 
 def segment_files(server: ServerProcess) -> list[Path]:
@@ -260,13 +150,13 @@ async def test_follower_killed_during_a_compressed_erase_finishes_on_restart() -
                     break
             await asyncio.sleep(0 if turn % 2 else rng.random() / 20)
             follower.kill()
-            assert not _CRASH.search(follower.log), follower.log
+            assert not CRASH.search(follower.log), follower.log
             await stream.erase(seq)
             follower.start()
             await stream.settle()
             await until_async(lambda text=secret: not files_with(follower.store_dir, text), "the erasure", 20)  # type: ignore[misc]
         await stream.check("n3")
-        await _api(stream.client, f"STREAM.DELETE.{STREAM}", done_if=10059)
+        await api(stream.client, f"STREAM.DELETE.{STREAM}", done_if=10059)
         await until_async(lambda: not segment_files(follower), "the stream's files are removed", 20)
 
 
@@ -361,7 +251,7 @@ async def test_a_full_disk_refuses_publishes_and_serves_reads_and_purges(small_d
     with RefjsServer("-m", "-1", store_dir=small_disk, config="jetstream { max_file_store: 1GB }") as server:
         stream = Stream(await connect([server.url]), {"n1": server})
         config = {"name": STREAM, "subjects": [SUBJECT], "compression": compression}
-        await _api(stream.client, f"STREAM.CREATE.{STREAM}", config)
+        await api(stream.client, f"STREAM.CREATE.{STREAM}", config)
 
         async def overfill() -> None:
             for _ in range(1000):
@@ -374,10 +264,10 @@ async def test_a_full_disk_refuses_publishes_and_serves_reads_and_purges(small_d
             await stream.restart()
             await stream.check()
 
-        assert (await _api(stream.client, f"STREAM.PURGE.{STREAM}"))["purged"] == len(stream.expected)
+        assert (await api(stream.client, f"STREAM.PURGE.{STREAM}"))["purged"] == len(stream.expected)
         stream.expected.clear()
         await until_async(
-            lambda: shutil.disk_usage(small_disk).free > 12 * MIB and _is_healthy(server), "the purge frees space"
+            lambda: shutil.disk_usage(small_disk).free > 12 * MIB and is_healthy(server), "the purge frees space"
         )
         await stream.publish(noise.randbytes(32 << 10) for _ in range(100))
         await stream.check()
@@ -389,7 +279,7 @@ async def test_flipped_bit_in_a_standalone_metadata_log_loses_no_stream() -> Non
     """The streams after the damaged entry keep their messages, and a new stream can be created."""
     async with running_stream(1) as stream:
         for name in ("SECOND", "THIRD"):
-            await _api(stream.client, f"STREAM.CREATE.{name}", {"name": name})
+            await api(stream.client, f"STREAM.CREATE.{name}", {"name": name})
             await stream.client.jetstream().publish(name, b"x")
         metadata = next(stream.servers["n1"].store_dir.rglob("meta.d"))
 
@@ -397,7 +287,7 @@ async def test_flipped_bit_in_a_standalone_metadata_log_loses_no_stream() -> Non
             assert corrupt(metadata, b"SECOND")
 
         await stream.restart(damage)
-        await _api(stream.client, "STREAM.CREATE.FOURTH", {"name": "FOURTH"})
+        await api(stream.client, "STREAM.CREATE.FOURTH", {"name": "FOURTH"})
         for name, seq in (("SECOND", 2), ("THIRD", 2), ("FOURTH", 1)):
             assert (await stream.client.jetstream().publish(name, b"x")).seq == seq
 

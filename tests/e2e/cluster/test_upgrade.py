@@ -7,17 +7,14 @@ from __future__ import annotations
 
 import asyncio
 import base64
-import json
 import re
 import shutil
 import time
-import urllib.error
-import urllib.request
 from collections.abc import AsyncIterator, Sequence
 from contextlib import ExitStack, asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import pytest
 from nats.aio.client import Client
@@ -27,6 +24,7 @@ from nats.js.errors import Error as JetStreamError
 from refjs.core.storage.store_format import FORMAT, MARKERS
 from refjs.testing.cluster import free_ports
 from refjs.testing.peer import RefjsServer, ServerProcess
+from tests.e2e.cluster.upgraded_cluster import api, is_healthy, lead
 from tests.release.stores import samples
 from tests.release.stores.samples import unpacked
 from tests.support.cluster_load import STREAM, TIMEOUT, Publisher, connect, create_stream, read_all
@@ -41,32 +39,6 @@ RETAINED: Final = 256
 """The number of compacted entries that a leader keeps. A follower that is further behind needs a snapshot."""
 _TROUBLE: Final = re.compile(r"Protocol violation|Traceback|CorruptData|\[FTL\]|is healed|requesting a snapshot")
 
-Json = Any
-
-
-async def _api(client: Client, endpoint: str, body: Json = None, *, done_if: int = 0) -> Json:
-    """Repeat an API request until it succeeds, or fails with the error code ``done_if``."""
-    payload, deadline = b"" if body is None else json.dumps(body).encode(), time.monotonic() + TIMEOUT
-    while True:
-        answer: Json = {"error": {}}
-        with suppress(Error):
-            answer = json.loads((await client.request(f"$JS.API.{endpoint}", payload, timeout=3)).data)
-        if "error" not in answer or answer["error"].get("err_code") == done_if:
-            return answer
-        assert time.monotonic() < deadline, f"{endpoint}: {answer}"
-        await asyncio.sleep(0.05)
-
-
-async def _lead(client: Client, stream: str, name: str) -> Json:
-    """Make the server ``name`` the leader of a stream, and return the stream info that it gives."""
-    deadline, wish = time.monotonic() + TIMEOUT, json.dumps({"placement": {"preferred": name}}).encode()
-    while (info := await _api(client, f"STREAM.INFO.{stream}"))["cluster"].get("leader") != name:
-        assert time.monotonic() < deadline, f"{name} does not become the leader of {stream}"
-        with suppress(Error):
-            await client.request(f"$JS.API.STREAM.LEADER.STEPDOWN.{stream}", wish, timeout=3)
-        await asyncio.sleep(0.05)
-    return info
-
 
 async def _publish(client: Client, subject: str, payload: bytes, seq: int) -> None:
     """Repeat a publish until it is acknowledged. The message must get the sequence ``seq``."""
@@ -77,17 +49,6 @@ async def _publish(client: Client, subject: str, payload: bytes, seq: int) -> No
             return
         assert time.monotonic() < deadline, f"no message is stored on {subject}"
         await asyncio.sleep(0.05)
-
-
-def _is_healthy(server: ServerProcess) -> bool:
-    try:
-        with urllib.request.urlopen(f"{server.monitor_url}/healthz", timeout=5):
-            return True
-    except urllib.error.HTTPError as error:
-        error.close()
-        return False
-    except OSError:
-        return False
 
 
 class Bulk:
@@ -101,26 +62,26 @@ class Bulk:
         self._held: list[int] = []
 
     async def create(self) -> None:
-        await _api(self._client, f"STREAM.CREATE.{self.name}", self._config)
+        await api(self._client, f"STREAM.CREATE.{self.name}", self._config)
 
     async def churn(self, leader: str) -> None:
         """Let ``leader`` purge many messages by subject, and remove many others by lowering a limit."""
-        await _lead(self._client, self.name, leader)
+        await lead(self._client, self.name, leader)
         for _ in range(MANY):
             await self._client.publish(f"{self.name}.a", b"a")
             await self._client.publish(f"{self.name}.b", b"b")
         self._last += 2 * MANY
         await self._store()
-        await _api(self._client, f"STREAM.PURGE.{self.name}", {"filter": f"{self.name}.a"})
-        await _api(self._client, f"STREAM.UPDATE.{self.name}", {**self._config, "max_msgs": KEPT})
-        await _api(self._client, f"STREAM.UPDATE.{self.name}", self._config)
+        await api(self._client, f"STREAM.PURGE.{self.name}", {"filter": f"{self.name}.a"})
+        await api(self._client, f"STREAM.UPDATE.{self.name}", {**self._config, "max_msgs": KEPT})
+        await api(self._client, f"STREAM.UPDATE.{self.name}", self._config)
         self._held = [*range(self._last - 2 * KEPT + 3, self._last, 2), self._last]
 
     async def outrun(self) -> None:
         """Write and compact so much of the log that an absent replica can only catch up from a snapshot."""
         for _ in range(RETAINED + 1):
             await self._store()
-        await _api(self._client, f"STREAM.MSG.DELETE.{self.name}", {"seq": self._held.pop(0)}, done_if=10057)
+        await api(self._client, f"STREAM.MSG.DELETE.{self.name}", {"seq": self._held.pop(0)}, done_if=10057)
 
     async def _store(self) -> None:
         """Store one message, which must get the next sequence."""
@@ -130,8 +91,8 @@ class Bulk:
 
     async def check(self, replica: str) -> None:
         """Assert that the replica on one server holds exactly the expected messages."""
-        await _lead(self._client, self.name, replica)
-        state = (await _api(self._client, f"STREAM.INFO.{self.name}", {"deleted_details": True}))["state"]
+        await lead(self._client, self.name, replica)
+        state = (await api(self._client, f"STREAM.INFO.{self.name}", {"deleted_details": True}))["state"]
         held = sorted(set(range(state["first_seq"], state["last_seq"] + 1)) - set(state.get("deleted", [])))
         assert (held, state["messages"]) == (self._held, len(self._held)), f"{self.name} on {replica}"
 
@@ -148,25 +109,25 @@ class Secrets:
         self._erased: list[bytes] = []
 
     async def create(self) -> None:
-        await _api(self._client, f"STREAM.CREATE.{self.name}", self._config)
+        await api(self._client, f"STREAM.CREATE.{self.name}", self._config)
 
     async def churn(self, leader: str, count: int = 10) -> None:
         """Let ``leader`` store ``count`` messages, and securely delete a new message and an old one."""
-        await _lead(self._client, self.name, leader)
+        await lead(self._client, self.name, leader)
         for _ in range(count):
             seq = len(self._held) + len(self._erased) + 1
             self._held[seq] = b"<secret %d>" % seq
             await _publish(self._client, self.name, self._held[seq], seq)
         seqs = list(self._held)
         for seq in (seqs[-2], seqs[len(seqs) // 3]):
-            await _api(self._client, f"STREAM.MSG.DELETE.{self.name}", {"seq": seq}, done_if=10043)
+            await api(self._client, f"STREAM.MSG.DELETE.{self.name}", {"seq": seq}, done_if=10043)
             self._erased.append(self._held.pop(seq))
 
     async def check(self, replica: str) -> None:
         """Assert that the replica on one server can read exactly the expected messages."""
-        assert (await _lead(self._client, self.name, replica))["state"]["messages"] == len(self._held)
+        assert (await lead(self._client, self.name, replica))["state"]["messages"] == len(self._held)
         answers = await asyncio.gather(
-            *[_api(self._client, f"STREAM.MSG.GET.{self.name}", {"seq": seq}) for seq in self._held]
+            *[api(self._client, f"STREAM.MSG.GET.{self.name}", {"seq": seq}) for seq in self._held]
         )
         assert [base64.b64decode(each["message"]["data"]) for each in answers] == list(self._held.values())
 
@@ -194,7 +155,7 @@ async def _load(cluster: MixedCluster) -> AsyncIterator[Publisher]:
     clients = [await connect(urls) for _ in range(2)]
     await create_stream(clients[0])
     config = {"durable_name": "W", "ack_policy": "explicit", "ack_wait": 10**9}
-    await _api(clients[0], f"CONSUMER.CREATE.{STREAM}.W", {"stream_name": STREAM, "config": config})
+    await api(clients[0], f"CONSUMER.CREATE.{STREAM}.W", {"stream_name": STREAM, "config": config})
     publisher, received = Publisher(clients[:1]), set[int]()
     publishing, working = asyncio.create_task(publisher.run()), asyncio.create_task(_consume(clients[1], received))
     try:
@@ -203,14 +164,14 @@ async def _load(cluster: MixedCluster) -> AsyncIterator[Publisher]:
         await publishing
         count, deadline = len(publisher.acked), time.monotonic() + TIMEOUT
         assert publisher.acked == list(range(1, count + 1))
-        while (await _api(clients[0], f"CONSUMER.INFO.{STREAM}.W"))["ack_floor"]["stream_seq"] < count:
+        while (await api(clients[0], f"CONSUMER.INFO.{STREAM}.W"))["ack_floor"]["stream_seq"] < count:
             assert time.monotonic() < deadline, "the consumer does not finish"
             await asyncio.sleep(0.1)
         assert received == set(publisher.acked)
         for name in cluster.names:
-            await _lead(clients[0], STREAM, name)
+            await lead(clients[0], STREAM, name)
             assert await read_all(clients[0], count) == [(seq, str(seq - 1)) for seq in publisher.acked]
-            assert (await _api(clients[0], f"CONSUMER.INFO.{STREAM}.W"))["ack_floor"]["stream_seq"] >= count
+            assert (await api(clients[0], f"CONSUMER.INFO.{STREAM}.W"))["ack_floor"]["stream_seq"] >= count
     finally:
         publishing.cancel()
         working.cancel()
@@ -232,7 +193,7 @@ async def _replace_each(cluster: MixedCluster, steps: Sequence[tuple[str, Path |
             for stream in streams:
                 await stream.outrun()
             await asyncio.to_thread(cluster.start, name, package)
-            await until_async(partial(_is_healthy, cluster.servers[name]), f"{name} is healthy")
+            await until_async(partial(is_healthy, cluster.servers[name]), f"{name} is healthy")
             other = "n1" if name == "n3" else "n3"
             for stream in streams:
                 await stream.check(name)
@@ -240,7 +201,7 @@ async def _replace_each(cluster: MixedCluster, steps: Sequence[tuple[str, Path |
                 await stream.check(other)
                 await stream.churn(other)
                 await stream.check(name)
-            await _lead(admin, STREAM, name)
+            await lead(admin, STREAM, name)
             await publisher.more()
         await admin.close()
     assert not _TROUBLE.search(cluster.log), cluster.log
@@ -270,7 +231,7 @@ def test_a_server_of_0_5_0_is_refused_after_the_last_member_is_upgraded(tmp_path
     """A member comes back with the old version and an empty store. Both sides log why, and neither crashes."""
     old = check_out("0.5.0", tmp_path / "old")
     with MixedCluster(tmp_path, None) as cluster:
-        asyncio.run(until_async(lambda: all(map(_is_healthy, cluster.servers.values())), "the cluster is healthy"))
+        asyncio.run(until_async(lambda: all(map(is_healthy, cluster.servers.values())), "the cluster is healthy"))
         cluster.stop("n3")
         shutil.rmtree(cluster.servers["n3"].store_dir)
         cluster.start("n3", old)
@@ -298,15 +259,15 @@ def test_mixed_cluster_catches_up_on_secure_deletes(tmp_path: Path, compression:
             await secrets.churn("n3")
 
             async def restart(follower: str, package: Path | None, leader: str, *, wipes: bool) -> None:
-                await _lead(admin, STREAM, leader)
+                await lead(admin, STREAM, leader)
                 await asyncio.to_thread(cluster.stop, follower)
                 if wipes:
                     shutil.rmtree(cluster.servers[follower].store_dir)
                 await secrets.churn(leader, 10 if wipes else RETAINED + 1)
                 await publisher.more()
                 await asyncio.to_thread(cluster.start, follower, package)
-                await until_async(partial(_is_healthy, cluster.servers[follower]), f"{follower} is healthy")
-                await _lead(admin, STREAM, follower)
+                await until_async(partial(is_healthy, cluster.servers[follower]), f"{follower} is healthy")
+                await lead(admin, STREAM, follower)
                 await secrets.check(follower)
                 await secrets.churn(follower)
 
@@ -337,7 +298,7 @@ def test_version_0_3_0_refuses_a_current_store_without_changing_it(tmp_path: Pat
         await create_stream(client, replicas=3 if kind == "cluster" else 1)
         for each in (seq, seq + 1):
             await _publish(client, f"{STREAM}.x", b"x", each)
-        await _api(client, f"STREAM.MSG.DELETE.{STREAM}", {"seq": seq}, done_if=10043)
+        await api(client, f"STREAM.MSG.DELETE.{STREAM}", {"seq": seq}, done_if=10043)
         await client.close()
 
     with ExitStack() as stack:
@@ -409,10 +370,10 @@ def test_upgraded_server_keeps_its_routes_to_servers_of_0_4_0(tmp_path: Path) ->
         await _arrives(new, old, "traced", {"Nats-Trace-Dest": "events"})
         await create_stream(new)
         for name in ("n1", "n2", "n1"):
-            await _lead(new, STREAM, name)
+            await lead(new, STREAM, name)
             for client in (new, old):
-                await _api(client, f"CONSUMER.CREATE.{STREAM}", {"stream_name": STREAM, "config": {}})
-                assert (await _api(client, "STREAM.LIST"))["total"] == (await _api(client, "INFO"))["streams"] == 1
+                await api(client, f"CONSUMER.CREATE.{STREAM}", {"stream_name": STREAM, "config": {}})
+                assert (await api(client, "STREAM.LIST"))["total"] == (await api(client, "INFO"))["streams"] == 1
         await _arrives(new, old, "last")
         for client in (new, old, far):
             await client.close()
@@ -420,7 +381,7 @@ def test_upgraded_server_keeps_its_routes_to_servers_of_0_4_0(tmp_path: Path) ->
     account = "accounts {A {users: [{user: a}], jetstream {max_file: 1G}}}\nno_auth_user: a"
     config = account + '\nleafnodes {listen: "127.0.0.1:-1"}'
     with MixedCluster(tmp_path, check_out("0.4.0", tmp_path / "old"), config) as cluster:
-        asyncio.run(until_async(lambda: all(map(_is_healthy, cluster.servers.values())), "the cluster is healthy"))
+        asyncio.run(until_async(lambda: all(map(is_healthy, cluster.servers.values())), "the cluster is healthy"))
         cluster.stop("n1")
         cluster.start("n1", None)
         [port] = re.findall(r"leafnode connections on \S+:(\d+)", cluster.servers["n1"].log)
@@ -445,7 +406,7 @@ def test_route_to_a_server_before_0_4_0_is_refused_without_a_crash(tmp_path: Pat
         cluster.start("n1", None)
         await until_async(lambda: all(refusal in each.log for each in cluster.servers.values()), "every server logs it")
         await stream.churn("n3")
-        assert not _is_healthy(cluster.servers["n1"])
+        assert not is_healthy(cluster.servers["n1"])
         for name in ("n2", "n3"):
             cluster.stop(name)
         for name in ("n2", "n3"):

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-import json
 from collections.abc import Iterator
-from typing import Any
 
 import pytest
 from nats.aio.client import Client
 
-from tests.e2e.leafnodes.test_leafnodes import KINDS, Pair, opened
-from tests.support.leafnode_sides import SECONDS, asked, connected
-from tests.support.waiting import until_async
+from tests.e2e.leafnodes.copied_streams import api, copied, fill
+from tests.e2e.leafnodes.hub_and_leaf import KINDS, Pair, opened
+from tests.support.leafnode_sides import SECONDS, connected
 
 TIMEOUT = 4 * SECONDS
 
@@ -21,33 +19,6 @@ TIMEOUT = 4 * SECONDS
 def _pair(request: pytest.FixtureRequest) -> Iterator[Pair]:
     """Yield a hub and a leaf, each with its own JetStream domain."""
     yield from opened(request.param)
-
-
-async def api(client: Client, endpoint: str, **body: object) -> dict[str, Any]:
-    """Return the response of the JetStream API on the client's own side."""
-    answer: dict[str, Any] = json.loads(await asked(client, f"$JS.API.{endpoint}", json.dumps(body).encode()))
-    return answer
-
-
-async def fill(client: Client, subject: str, count: int) -> None:
-    """Publish ``count`` messages, each acknowledged."""
-    js = client.jetstream()
-    for number in range(count):
-        await js.publish(f"{subject}.{number % 2}", b"%d" % number, headers={"Number": str(number)})
-
-
-async def copied(client: Client, name: str, count: int) -> list[tuple[int | None, str | None, bytes | None]]:
-    """Return sequence, subject and payload of the messages of a stream, once there are ``count``."""
-
-    async def is_complete() -> bool:
-        state = (await api(client, f"STREAM.INFO.{name}"))["state"]
-        return bool(state["messages"] == count)
-
-    await until_async(is_complete, seconds=30)
-    js = client.jetstream()
-    state = (await api(client, f"STREAM.INFO.{name}"))["state"]
-    messages = [await js.get_msg(name, seq) for seq in range(state["first_seq"], state["last_seq"] + 1)]
-    return [(message.seq, message.subject, message.data) for message in messages]
 
 
 async def copy_across(here: Client, there: Client, domain: str) -> None:

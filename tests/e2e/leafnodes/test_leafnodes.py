@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing
-from dataclasses import dataclass
 from itertools import permutations
 from pathlib import Path
 
@@ -22,62 +21,14 @@ from refjs.core.account.claims.jwt import decode_base64url
 from refjs.testing.cluster import free_ports
 from refjs.testing.identities import user_key
 from refjs.testing.peer import ServerProcess
-from tests.core.broker.test_callout import ISSUER, response, user_of
+from tests.core.broker.callout_service import ISSUER, response, user_of
 from tests.e2e import conftest
-from tests.e2e.test_operator_mode import Realm
+from tests.e2e.leafnodes.hub_and_leaf import KINDS, UP, Pair, opened
+from tests.e2e.realm import Realm
 from tests.server.reloads.peers import Peer
 from tests.support.certificates import Authority
-from tests.support.leafnode_sides import SECONDS, Kind, RealSide, RefjsSide, Side, answer, asked, connected
+from tests.support.leafnode_sides import SECONDS, Kind, Side, answer, asked, connected
 from tests.support.waiting import flush_commands, until_async
-
-HUB = """
-server_name: hub
-jetstream: {domain: hub, store_dir: "STORE"}
-leafnodes: {listen: "127.0.0.1:-1"}
-"""
-LEAF = """
-server_name: leaf
-jetstream: {domain: leaf, store_dir: "STORE"}
-leafnodes: {reconnect: "100ms", remotes: [{url: "nats-leaf://127.0.0.1:PORT"}]}
-"""
-UP = "JetStream using domains"
-
-
-def kinds(names: str) -> pytest.ParameterSet:
-    """Return the kinds of hub and leaf in ``names`` as a test parameter."""
-    by_name: dict[str, Kind] = {"refjs": RefjsSide, "real": RealSide}
-    hub, leaf = names.split("/")
-    marks = [pytest.mark.peer] if "real" in names else []
-    return pytest.param((by_name[hub], by_name[leaf]), id=names, marks=marks)
-
-
-KINDS = [kinds(names) for names in ("refjs/refjs", "refjs/real", "real/refjs", "real/real")]
-"""The kinds of the hub and the leaf. The last pair, with two nats-servers, is the control."""
-
-
-@dataclass
-class Pair:
-    """A hub and its leaf."""
-
-    hub: Side
-    leaf: Side
-
-    def play(self, scenario: Callable[[Client, Client], Awaitable[None]], **options: str) -> None:
-        """Run ``scenario`` with a client of the hub and a client of the leaf, within a time limit."""
-
-        async def run() -> None:
-            async with connected(self.hub, **options) as hub, connected(self.leaf) as leaf:
-                await scenario(hub, leaf)
-
-        asyncio.run(asyncio.wait_for(run(), 2 * SECONDS))
-
-
-def opened(kinds: tuple[Kind, Kind], hub: str = HUB, leaf: str = LEAF, sign: str = UP) -> Iterator[Pair]:
-    """Start a hub and a leaf, and yield them after both have logged ``sign``. The leaf stops first."""
-    with kinds[0](hub) as above, kinds[1](leaf.replace("PORT", str(above.leaf_port))) as below:
-        assert above.logs(sign), above.log
-        assert below.logs(sign), below.log
-        yield Pair(above, below)
 
 
 @pytest.fixture(scope="module", params=KINDS, name="pair")

@@ -13,7 +13,7 @@ from refjs.testing.cluster import free_ports
 from refjs.testing.identities import operator_key, operator_token
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 from tests.e2e.conftest import KINDS
-from tests.e2e.reload.test_reload import Kind, exchange, reload
+from tests.e2e.reload.reloading import Kind, exchange, reload
 from tests.server.reloads.peers import Peer, make_context
 from tests.support.certificates import Authority
 from tests.support.requester import Requester

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import json
 import re
-import signal
 import socket
 import time
 import urllib.request
@@ -19,49 +18,9 @@ from refjs.testing.cluster import free_ports
 from refjs.testing.identities import account_key
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 from tests.e2e.conftest import KINDS
-from tests.released_server import followed
+from tests.e2e.reload.reloading import ENDED, Kind, exchange, reload
 from tests.support.certificates import Authority
 from tests.support.waiting import until
-
-Kind = type[RefjsServer] | type[RealServer]
-DONE = re.compile(r"Reloaded server configuration|Failed to reload server configuration")
-ENDED = "Reloaded server configuration (sha256:"
-
-
-def lines(server: ServerProcess) -> list[str]:
-    """Return the log lines without process IDs, timestamps and server-specific values."""
-    return [re.sub(r"^\[\d+\] (\S+ \S+ )?(?=\[)", "", line) for line in server.log.splitlines()]
-
-
-def reload(server: ServerProcess, path: Path, text: str) -> list[str]:
-    """Write a new configuration, signal the server, and return its log lines about the reload."""
-    before = len(lines(server))
-    path.write_text(text)
-    server.send_signal(signal.SIGHUP)
-    while not any(DONE.search(line) for line in lines(server)[before:]):
-        assert server.running, server.log
-        time.sleep(0.002)
-    reported = [line for line in lines(server)[before:] if "hangup" not in line]
-    if not followed().shows_connect_line:
-        reported = [line for line in reported if "max_connect_line" not in line]
-    return [line.replace(str(path), "FILE") for line in reported if "eload" in line]
-
-
-def exchange(server: ServerProcess, connect: bytes) -> bytes:
-    """Connect, send ``connect`` and PING, and return everything up to the PONG or the end of the connection."""
-    with socket.create_connection((server.host, server.port), timeout=30) as client:
-        client.sendall(connect + b"PING\r\n")
-        said = b""
-        while not said.endswith(b"PONG\r\n"):
-            try:
-                chunk = client.recv(65_536)
-            except ConnectionResetError:  # the server closed the socket with input still unread
-                break
-            if not chunk:
-                break
-            said += chunk
-    return said
-
 
 ALL_AT_ONCE = """pid_file: p, ports_file_dir: ".", write_deadline: "3s", max_payload: 1000, ping_max: 7
     server_tags: [a], server_metadata {a: b}, no_fast_producer_stall: true, max_traced_msg_len: 5, ping_interval: "5s"

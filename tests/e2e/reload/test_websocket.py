@@ -10,8 +10,8 @@ from websockets.sync.client import ClientConnection, connect
 
 from refjs.testing.cluster import free_ports
 from tests.e2e.conftest import KINDS
-from tests.e2e.reload.test_reload import ENDED, Kind, reload
-from tests.server.test_websocket import heard, is_let_in
+from tests.e2e.reload.reloading import ENDED, Kind, reload
+from tests.server.websocket_checks import heard, is_let_in
 
 pytestmark = [pytest.mark.req("CFG-WS-005", "CFG-RLD-002"), pytest.mark.parametrize("kind", KINDS)]
 

@@ -12,7 +12,7 @@ import pytest
 from refjs.broker import SECOND, Broker, BrokerOptions, ConnId, MemoryDisk, Parser, effects, events
 from refjs.raft import DiskStore, Raft, RaftConfig, Rng, ServerId
 from refjs.testing.cluster import free_ports
-from tests.release.api.test_examples import EXAMPLES
+from tests.release.api.documented_programs import EXAMPLES
 
 CLIENT: Final = ConnId(1)
 

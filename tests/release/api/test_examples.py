@@ -8,15 +8,14 @@ import subprocess
 import sys
 from importlib import import_module
 from pathlib import Path
-from textwrap import dedent
-from typing import Final, NamedTuple
+from typing import Final
 
 import pytest
 
-from tests.support.manual import API_PAGE, read_pages, read_programs, sections
+from tests.release.api.documented_programs import EXAMPLES, TEXT, Example
+from tests.support.manual import API_PAGE, read_pages, read_programs
 from tools.tidy import ROOT
 
-TEXT: Final = sections("reference/python-api.md")
 PROGRESS: Final = re.compile(r"(?m)^.* \(\d+:\d\d\)\n")
 """Matches the progress line of work that takes over three seconds, as it can on a busy machine."""
 DOTTED_NAME: Final = r"`((?:refjs|sim|models)\.[\w.]*\w)[`(]"
@@ -38,23 +37,6 @@ PACKAGES: Final = (
     "sim.pictures",
 )
 """The packages that a program may import from."""
-
-
-class Example(NamedTuple):
-    """A documented program, with its output if the page shows one."""
-
-    name: str
-    code: str
-    output: str | None
-
-
-def examples() -> list[Example]:
-    """Return the programs of the page, in their order."""
-    blocks = re.finditer(r"``` ?python\n(.*?)``` *\n(?:\n```text\n(.*?)```)?", TEXT, re.DOTALL)
-    return [Example(f"python-api-{number}", dedent(block[1]), block[2]) for number, block in enumerate(blocks, 1)]
-
-
-EXAMPLES: Final = examples()
 
 
 def marked(example: Example) -> object:

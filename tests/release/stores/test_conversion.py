@@ -25,7 +25,7 @@ from sim.checkers.online.replica_audit import copy_to_memory_disk
 from sim.world.disk import SimDisk
 from sim.world.world import World
 from tests.release.stores.samples import api, lone, told, unpacked
-from tests.release.stores.test_samples import LATER, SAMPLES
+from tests.release.stores.stored_samples import LATER, SAMPLES
 from tests.support.crash_images import CrashImages, Files
 from tests.support.failing_disk import FailingDisk
 
@@ -156,7 +156,7 @@ def test_a_store_of_the_current_format_does_not_load_the_migration() -> None:
     program = """
 import sys
 from tests.release.stores.samples import MemoryDisk, lone
-from tests.release.stores.test_samples import VERSIONS, reopened
+from tests.release.stores.stored_samples import VERSIONS, reopened
 lone(MemoryDisk(), "alone")
 for home in VERSIONS[-1].iterdir():
     reopened(home)

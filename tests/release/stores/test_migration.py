@@ -21,7 +21,7 @@ from refjs.core.types.units import SECOND
 from refjs.testing.virtual import EPOCH, VirtualServer
 from sim.checkers.online.replica_audit import copy_to_memory_disk
 from tests.release.stores.samples import keys_of, unpacked
-from tests.release.stores.test_samples import LATER, SAMPLES
+from tests.release.stores.stored_samples import LATER, SAMPLES
 from tests.support.cluster_net import ClusterNet
 from tests.support.crash_images import CrashImages, Files, bodies_in, recovered_replica
 

@@ -24,13 +24,10 @@ from refjs.core.types.units import SECOND
 from refjs.core.wire import headers
 from refjs.testing.virtual import EPOCH
 from tests.release.stores.samples import KINDS, Ask, api, joined, keys_of, lone, told, unpacked
+from tests.release.stores.stored_samples import LATER, SAMPLES, VERSIONS
 from tests.support.cluster_net import ClusterNet
 
-VERSIONS: Final = sorted(Path(__file__).parent.glob("version_*"), key=lambda each: int(each.name.partition("_")[2]))
-SAMPLES: Final = [home for version in VERSIONS for home in sorted(version.iterdir())]
 ONE_OF_EACH_FORMAT: Final = [min(version.iterdir()) for version in VERSIONS]
-LATER: Final = 60 * SECOND
-"""Writing the samples took a few seconds of virtual time."""
 
 
 def reopened(home: Path) -> Ask:

@@ -10,8 +10,8 @@ from refjs.support.driver import EPOCH
 from tests.release.upgrades.contents import read_contents
 from tests.release.upgrades.judge import DEPLOYMENTS, play_without_cleanup
 from tests.release.upgrades.servers import Files, Host
-from tests.release.upgrades.test_upgrades import publish_empty_token_to_full_stream
 from tests.release.upgrades.versions import ServerLink, run_release
+from tests.release.upgrades.written_traces import publish_empty_token_to_full_stream
 
 pytestmark = [pytest.mark.needs("git"), pytest.mark.long]
 

@@ -12,12 +12,12 @@ from typing import Final
 
 import pytest
 
-from refjs.conform.traces.builder import Object, TraceBuilder
 from refjs.conform.traces.trace import Trace
 from refjs.core.replica import stream_log
-from tests.release.upgrades.generator import ALREADY_DUE, EMPTY_TOKENS, generate_trace
+from tests.release.upgrades.generator import ALREADY_DUE, generate_trace
 from tests.release.upgrades.judge import make_judge
 from tests.release.upgrades.versions import Release, run_release
+from tests.release.upgrades.written_traces import publish_empty_token_to_full_stream, start_trace
 from tests.support.released_refjs import COMMITS, PREVIOUS
 
 pytestmark = [pytest.mark.needs("git"), pytest.mark.long]
@@ -37,25 +37,6 @@ def _releases() -> Iterator[Releases]:
     """Provide a function that returns a release, which it starts at the first call."""
     with ExitStack() as stack:
         yield cache(lambda version: stack.enter_context(run_release(version)))
-
-
-def start_trace(consumers: str, **config: object) -> TraceBuilder:
-    """Create a stream that transforms ``%.t.x`` to a subject with an empty token, and consumers without a filter."""
-    builder = TraceBuilder()
-    builder.create(subjects=["%.>"], storage="file", subject_transform=EMPTY_TOKENS, **config)  # type: ignore[arg-type]
-    builder.wait(100)
-    for name in consumers:
-        consumer: Object = {"durable_name": name, "ack_policy": "explicit"}
-        builder.ask(f"CONSUMER.CREATE.%S.{name}", {"stream_name": "%S", "config": consumer})
-    return builder
-
-
-def publish_empty_token_to_full_stream() -> Trace:
-    """Version 0.3.0 drops the second message, and 0.4.0 lets it replace the first."""
-    builder = start_trace("C", retention="interest", max_msgs=1)
-    builder.publish("%.t.a", "first")
-    builder.publish("%.t.x", "second")
-    return builder.trace()
 
 
 def fire_schedule_with_padded_header() -> Trace:

@@ -9,7 +9,7 @@ from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.log_line import Level
 from refjs.server.machine.encryption import AES, CHACHA, Aead, ConfiguredKeys
 from refjs.testing.virtual import VirtualServer
-from tests.core.replica.test_damage import request
+from tests.core.replica.api_requests import request
 from tests.support.failing_disk import FailingDisk
 
 SECRETS = (b"hidden", b"PAYLOAD", b"HEADER", b"DURABLE")

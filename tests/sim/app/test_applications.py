@@ -3,30 +3,22 @@
 from __future__ import annotations
 
 import gc
-import json
 import os
 import re
 import socket
 import subprocess
 import sys
-import textwrap
 import time
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from refjs.cli.main import main
-from sim.histories.records import AppRan
-from sim.plans.plan import Plan
-from sim.scenarios.custom import load_scenario
-from sim.scenarios.scenario import infrequent_gc, run
+from sim.scenarios.scenario import infrequent_gc
 from sim.world.world import World
+from tests.sim.app.applications import EXAMPLES, ROOT, application, calm, command
 
 pytest_plugins = ["pytester"]
-
-ROOT = Path(__file__).parents[3]
-EXAMPLES = ROOT / "examples" / "applications"
 MISTAKES = {
     "retry_without_id": ("was stored 2 times", r"no response|\(after \d"),
     "ack_before_work": ("was acknowledged but never shipped", "shipping crashes"),
@@ -35,26 +27,6 @@ MISTAKES = {
     "update_without_revision": ("is not in the cart", r"\$KV.carts.cart"),
 }
 """For each example, a part of its failure and a pattern for the line in the timeline that shows the cause."""
-
-
-def application(folder: Path, body: str) -> str:
-    """Write an application whose ``main`` has the given body, and return its name."""
-    modules = "asyncio, datetime, logging, os, random, socket, threading, time, uuid, nats"
-    path = folder / "app.py"
-    path.write_text(f"import {modules}\nasync def main(servers):\n{textwrap.indent(textwrap.dedent(body), '    ')}\n")
-    return f"{path}:main"
-
-
-def calm(name: str, seed: int = 1) -> AppRan:
-    """Run an application without faults."""
-    return next(run(load_scenario(name), seed, Plan(12_000, 13_000)).history.of(AppRan))
-
-
-def command(capsys: pytest.CaptureFixture[str], *words: str) -> tuple[int, Any]:
-    code = main(["sim", "app", *words, "--json"])
-    output = capsys.readouterr()
-    assert output.out, output.err
-    return code, json.loads(output.out)
 
 
 @pytest.mark.long

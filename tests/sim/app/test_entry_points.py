@@ -8,7 +8,7 @@ import pytest
 
 from refjs.cli.main import main
 from sim.app.entry_point import choose_entry_point
-from tests.sim.app.test_applications import calm, command
+from tests.sim.app.applications import calm, command
 
 SIGNATURES = {"": "", "servers": "[]", "url": "'nats://a'", "subject": "'s'", "url, count": "'nats://a', 1"}
 STARTS = (

@@ -23,7 +23,7 @@ from refjs.sim_app.exec.plan import (
     generate_faults,
 )
 from refjs.sim_app.exec.plan_file import load_program_plan
-from tests.sim.app.test_applications import EXAMPLES, command
+from tests.sim.app.applications import EXAMPLES, command
 
 PROGRAM = """
 import asyncio, os, pathlib, sys

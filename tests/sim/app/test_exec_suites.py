@@ -17,7 +17,7 @@ from refjs.control.rules import Rule
 from refjs.core.types.units import MILLISECOND
 from refjs.sim_app.exec import search
 from refjs.sim_app.exec.plan import Intensity, Moment, ProgramPlan, restrict_moments
-from tests.sim.app.test_applications import command
+from tests.sim.app.applications import command
 
 SUITE = r"""
 import json, os, pathlib, socket, sys, time

@@ -22,7 +22,7 @@ from sim.scenarios.application import build_application_scenario as application_
 from sim.scenarios.custom import load_scenario
 from sim.scenarios.scenario import generate_plan, run
 from tests.sim.app import asyncio_cases
-from tests.sim.app.test_applications import EXAMPLES, application, calm, command
+from tests.sim.app.applications import EXAMPLES, application, calm, command
 
 CONNECT = "js = (await nats.connect(servers)).jetstream()\n"
 

@@ -23,7 +23,7 @@ from sim.plans.plan import Plan
 from sim.scenarios.custom import load_application, load_scenario
 from sim.scenarios.scenario import generate_plan, run
 from sim.world.setup import Setup
-from tests.sim.app.test_applications import EXAMPLES, application, calm, command
+from tests.sim.app.applications import EXAMPLES, application, calm, command
 
 STALLS = {
     "lost_release": (6, "kept waiting for $KV.locks.printer, which expired without a notification"),

@@ -13,7 +13,7 @@ from sim.checkers.catalogue import PROPERTY_IDS
 from sim.checkers.verdict import Kind, verdict_from_findings
 from sim.histories.records import Failed, Mark, Marked
 from sim.scenarios.run_checks import check_run
-from tests.sim.checkers.test_each_checker import CASES, given
+from tests.sim.checkers.property_cases import CASES, given
 from tests.sim.histories import SECOND, history, unexplained, verdict
 
 SIM: Final = Path(sim.__file__).parent

@@ -13,7 +13,7 @@ from sim.plans.actions import AddStream, Publish
 from sim.plans.plan import Plan
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import run
-from tests.sim.test_raft_group import failed
+from tests.sim.raft_runs import failed
 
 BACK_MS: Final = 40_000
 TROUBLE_MS: Final = BACK_MS + 3_300

@@ -25,7 +25,7 @@ from sim.scenarios.scenario import generate_plan, run
 from sim.world.disk import SimDisk
 from sim.world.setup import Setup
 from sim.world.world import World
-from tests.core.replica.test_damage import request
+from tests.core.replica.api_requests import request
 from tools.mutants.patch import Patch, apply_mutants, mutant_from_patch
 
 pytestmark = pytest.mark.req("STR-RET-005")

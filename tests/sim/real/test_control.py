@@ -17,7 +17,7 @@ from sim.real.fleet import Installation
 from sim.real.search import scheduler
 from sim.real.search.findings import Finding, Findings
 from sim.real.search.trials import Trial
-from tests.sim.real.test_search import LARGE, NEEDED, fail, fail_with_needed_faults, investigate
+from tests.sim.real.planted_failures import LARGE, NEEDED, fail, fail_with_needed_faults, investigate
 
 Server = Callable[[Plan], Trial]
 

@@ -47,7 +47,7 @@ from sim.real.script import (
 from sim.real.search.trials import find_harms_unless_stalled, run_reproduction_script
 from sim.scenarios.run_checks import check_run
 from sim.scenarios.scenario import Run
-from tests.sim.real.test_search import generate_plans
+from tests.sim.real.planted_failures import generate_plans
 
 ROOT = Path(__file__).parents[3]
 LOST = Harm("lost", Kind.SAFETY, "A message was lost.", "")

@@ -22,7 +22,7 @@ from sim.real.runner import run_real
 from sim.real.settling import has_converged, has_open_requests
 from sim.scenarios.registry import SCENARIOS
 from sim.world.cues import Cue, Cues
-from tests.sim.real.test_runs import REFJS
+from tests.sim.real.refjs_command import REFJS
 
 
 def encode_message(subject: bytes, body: bytes) -> bytes:

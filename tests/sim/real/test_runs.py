@@ -29,9 +29,8 @@ from sim.scenarios.whatif import whatif
 from sim.world.releases import Release
 from sim.world.setup import Setup
 from sim.world.world import World
+from tests.sim.real.refjs_command import REFJS, SERVE
 
-SERVE = f"{shlex.quote(sys.executable)} -m refjs serve"
-REFJS = f"{SERVE} -c {{config}}"
 ALONE = Setup(servers=1, sync_interval="always")
 PUBLISHING = AddStream(0, replicas=1), Publish(0, "p1", 5, 10)
 SLOW_START = """

@@ -6,8 +6,6 @@ import json
 import shlex
 import subprocess
 import sys
-from collections.abc import Callable
-from contextlib import suppress
 from pathlib import Path
 from random import Random
 
@@ -23,51 +21,15 @@ from sim.plans.plan import Plan, check, parse_plan
 from sim.real.causes import list_fault_kinds_and_features
 from sim.real.configuration import Tuning
 from sim.real.fleet import Fleet, Installation, NoLeaderError
-from sim.real.harms import Harm
 from sim.real.playable import adapt_plan_to_real_servers, generate_playable_plan
-from sim.real.report import Report
 from sim.real.route_cues import VISIBLE_CUES
-from sim.real.search.findings import Finding, Findings, OnControl
+from sim.real.search.findings import Finding, Findings
 from sim.real.search.load import LoadGauge
 from sim.real.search.trials import Trial, detect_server_version
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import run
 from sim.search.shrinking import shift_events_earlier
-
-NEEDED = f.LostDisk(2_000, 500, "n2"), f.Kill(3_000, 500, "n1")
-LARGE = Plan(9_001, 59_001, (f.Pause(1_000, 500), *NEEDED, f.Partition(4_000, 5_000)), a.default_workload())
-
-
-def generate_plans(count: int) -> list[Plan]:
-    rng = Rng(1)
-    return [generate_playable_plan(rng, DEFAULT, can_upgrade=True) for _ in range(count)]
-
-
-def fail(plan: Plan, harm: str = "lost", kind: Kind = Kind.SAFETY) -> Trial:
-    return Trial(plan, {harm: Report(Harm(harm, kind, "Harm.", ""), None, "", "")})
-
-
-def investigate(
-    finding: Finding | None, play: Callable[[Plan], Trial], control: Callable[[Plan], Trial] = Trial
-) -> Finding:
-    assert finding is not None
-    rounds = finding.replay_and_shrink()
-    with suppress(StopIteration):
-        jobs = next(rounds)
-        while True:
-            jobs = rounds.send(
-                [
-                    control(job.plan) if isinstance(job, OnControl) else play(job)
-                    for job in jobs
-                    if not isinstance(job, Report)
-                ]
-            )
-    return finding
-
-
-def fail_with_needed_faults(plan: Plan) -> Trial:
-    check(plan)
-    return fail(plan) if set(NEEDED) <= set(plan.faults) else Trial(plan)
+from tests.sim.real.planted_failures import LARGE, NEEDED, fail, fail_with_needed_faults, generate_plans, investigate
 
 
 def test_generated_plans_are_playable_and_cover_every_condition_and_event() -> None:

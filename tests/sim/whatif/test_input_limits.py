@@ -13,7 +13,7 @@ from refjs.cli.main import main
 from refjs.configuration import parser
 from refjs.core.types.units import SECOND
 from sim.whatif.settings import BadSettingsError
-from tests.sim.whatif.test_inputs import info, read
+from tests.sim.whatif.input_files import info, read
 
 
 def insert_line(rng: Random, choices: list[str]) -> tuple[str, str]:

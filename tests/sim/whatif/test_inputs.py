@@ -5,7 +5,6 @@ The JSON files in ``files`` were printed by version 0.5.1 of the ``nats`` comman
 
 from __future__ import annotations
 
-import json
 import subprocess
 from pathlib import Path
 from typing import Final
@@ -15,27 +14,11 @@ import pytest
 from refjs.core.types.units import MINUTE, SECOND
 from refjs.testing.peer import RealServer
 from sim.whatif.inputs import FILE_BYTES_MAX, read_stream_settings
-from sim.whatif.settings import BadSettingsError, Consumer, Provenance, Settings, format_short_duration
+from sim.whatif.settings import BadSettingsError, Consumer, Settings, format_short_duration
+from tests.sim.whatif.input_files import FILES, info, read
 from tests.support import toolchains
 
-FILES: Final = Path(__file__).parent / "files"
 SECRET: Final = "hunter2"
-
-
-def read(folder: Path, *texts: str, servers: int | None = None) -> tuple[Settings, Provenance]:
-    """Write each text to a file, and return the settings of the only stream."""
-    paths = [folder / f"file{number}" for number in range(len(texts))]
-    for path, text in zip(paths, texts, strict=True):
-        path.write_text(text)
-    (found,) = read_stream_settings(paths, servers)
-    return found
-
-
-def info(name: str, **config: object) -> str:
-    """Return a stored output of the ``nats`` command with some settings changed."""
-    data = json.loads((FILES / f"{name}.json").read_text())
-    data["config"] |= config
-    return json.dumps(data)
 
 
 def test_a_helm_file_and_the_output_of_the_nats_command_are_read() -> None:

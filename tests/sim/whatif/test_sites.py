@@ -13,7 +13,7 @@ from sim.whatif.inputs import read_stream_settings
 from sim.whatif.settings import BadSettingsError, Layout, Place
 from sim.whatif.site_layout import SiteOptions
 from sim.whatif.site_setup import draw_holders
-from tests.sim.whatif.test_inputs import FILES
+from tests.sim.whatif.input_files import FILES
 
 
 def write_files(folder: Path, tags: list[str], jetstream: str = "", holders: str = "") -> list[Path]:

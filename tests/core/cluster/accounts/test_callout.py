@@ -14,7 +14,7 @@ from refjs.core.account.config import AccountConfig, CalloutConfig, SecurityConf
 from refjs.core.account.external_services import ExternalServices
 from refjs.server.identity import ServerKeys
 from refjs.testing.identities import Key, user_key, user_token
-from tests.core.broker.test_callout import ISSUER, Body, response, user_of
+from tests.core.broker.callout_service import ISSUER, Body, response, user_of
 from tests.core.cluster.accounts.operator_net import TRAVEL, OperatorNet, User
 from tests.support.cluster_net import ClusterNet, cluster
 

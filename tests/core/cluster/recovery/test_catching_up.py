@@ -10,7 +10,7 @@ import pytest
 from refjs.core.cluster.groups.replica_work import Topic
 from refjs.core.cluster.routes.messages import PeerMessage, ReplicaNote
 from refjs.core.types.units import MILLISECOND, SECOND
-from tests.core.cluster.recovery.test_write_once import STREAM, assert_whole, body, burst, filled, stored
+from tests.core.cluster.recovery.filled_stream import STREAM, assert_whole, body, burst, filled, stored
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
 MIB: Final = 1 << 20

@@ -9,7 +9,8 @@ import pytest
 from refjs.core.cluster.groups.replica_health import ReplicaHealth
 from refjs.core.types.units import SECOND
 from refjs.core.wire import headers
-from tests.core.cluster.recovery.test_write_once import STREAM, assert_whole, body, errors, restart_all
+from tests.core.cluster.recovery.damaged_replicas import damage, start_consuming
+from tests.core.cluster.recovery.filled_stream import STREAM, assert_whole, body, errors, restart_all
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
 
@@ -22,22 +23,6 @@ def filled(compact_entries: int, replicas: int = 3, **config: object) -> tuple[C
         client.store("s", body(seq))
     net.run(3 * SECOND)
     return net, client
-
-
-def damage(net: ClusterNet, server: str, data: bytes, path: str = "") -> None:
-    """Change one byte of every copy of ``data`` on a server's disk, in the files whose names contain ``path``."""
-    disk = net.disks[server]
-    names = [name for name in disk.list("") if path in name and data in disk.read(name)]
-    assert names
-    for name in names:
-        disk.overwrite(name, disk.read(name).index(data) + 1, b"?")
-
-
-def start_consuming(net: ClusterNet, server: str) -> Client:
-    reader = net.connect(server)
-    reader.sub("out")
-    reader.api("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"name": "C", "deliver_subject": "out"}})
-    return reader
 
 
 @pytest.mark.req("CLU-REC-010", "STR-INF-002")

@@ -6,7 +6,7 @@ import pytest
 
 from refjs.core.cluster.groups.logs import META
 from refjs.core.types.units import MINUTE, SECOND
-from tests.core.cluster.test_operations import SECURITY, STREAM, create, hurry
+from tests.core.cluster.administered_stream import SECURITY, STREAM, create, hurry
 from tests.support.cluster_net import cluster
 
 

@@ -10,8 +10,8 @@ import pytest
 
 from refjs.core.types.units import SECOND
 from refjs.core.wire import headers
-from tests.core.cluster.recovery.test_damage_everywhere import damage, start_consuming
-from tests.core.cluster.recovery.test_write_once import STREAM, restart_all
+from tests.core.cluster.recovery.damaged_replicas import damage, start_consuming
+from tests.core.cluster.recovery.filled_stream import STREAM, restart_all
 from tests.support.cluster_net import Client, cluster
 
 pytestmark = pytest.mark.req("STR-CTR-006")

@@ -9,7 +9,7 @@ from refjs.core.cluster.routes.events import PeerLost
 from refjs.core.cluster.routes.messages import GroupMessage
 from refjs.core.raft.config import RaftRules
 from refjs.core.types.units import SECOND, ServerId
-from tests.core.cluster.test_operations import SECURITY, STREAM, create
+from tests.core.cluster.administered_stream import SECURITY, STREAM, create
 from tests.support.cluster_net import ClusterNet, cluster
 
 pytestmark = pytest.mark.req("CLU-MET-007")

@@ -9,7 +9,7 @@ import pytest
 from refjs.core.storage import segment_names
 from refjs.core.types.units import SECOND
 from refjs.core.wire import headers
-from tests.core.cluster.recovery.test_write_once import (
+from tests.core.cluster.recovery.filled_stream import (
     assert_whole,
     body,
     burst,

@@ -1,0 +1,9 @@
+"""The tests of the conformance suite, for the checks of feature levels."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from refjs.conform import corpus
+
+ENTRIES: Final = {entry.path: entry for entry in corpus.load_vectors()}

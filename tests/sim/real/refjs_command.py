@@ -1,0 +1,9 @@
+"""The command that starts refjs for a run on real processes."""
+
+from __future__ import annotations
+
+import shlex
+import sys
+
+SERVE = f"{shlex.quote(sys.executable)} -m refjs serve"
+REFJS = f"{SERVE} -c {{config}}"
