@@ -5,8 +5,6 @@ The interpreted core behaves the same, but more slowly.  mypyc compiles the modu
 never compiled, so that edits take effect.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

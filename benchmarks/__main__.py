@@ -1,7 +1,5 @@
 """``python -m benchmarks``: measure refjs beside nats-server."""
 
-from __future__ import annotations
-
 import sys
 
 from benchmarks.command import parse_arguments, run

@@ -4,8 +4,6 @@ Each vandal is one connection from beginning to end; what the server answers is 
 from the generator that is handed in.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

@@ -1,7 +1,5 @@
 """What is measured, on whom, and how one measurement is taken."""
 
-from __future__ import annotations
-
 import socket
 import statistics
 import subprocess

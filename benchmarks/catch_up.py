@@ -6,8 +6,6 @@ is healthy and has every message that the stream had at that start. Memory is th
 time. Meanwhile a client of the leader publishes a small message every 10 ms, and waits for each ack.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import re

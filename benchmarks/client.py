@@ -1,7 +1,5 @@
 """A raw client for load: sockets and prebuilt bytes, no client library, so that the server is what is measured."""
 
-from __future__ import annotations
-
 import json
 import re
 import socket

@@ -1,7 +1,5 @@
 """Helpers for the benchmarks that run a cluster of real servers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -4,8 +4,6 @@ The servers take turns within each repetition, so that other load on the machine
 the median of the repetitions, and a ratio is the median of the repetitions' ratios.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 from itertools import product

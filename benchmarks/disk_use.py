@@ -4,8 +4,6 @@ Each case fills a stream with three replicas on a new cluster, and waits until n
 the allocated size of the largest store. The payloads are JSON documents that compress to about a third of their size.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

@@ -3,8 +3,6 @@
 A transfer that waits for each answer before it sends more is fast on loopback, and shows only here.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable

@@ -9,8 +9,6 @@ idle cluster takes as long as it was measured to.  The figures go to the noteboo
 a table into ``docs/evidence/benchmarks.md``.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

@@ -3,8 +3,6 @@
 README.md repeats one table of the benchmark page.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 

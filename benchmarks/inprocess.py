@@ -4,8 +4,6 @@ A row appears where the package it measures is there, and where the packages it 
 built, the same is measured there, in a process of its own.
 """
 
-from __future__ import annotations
-
 import importlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Fills a large stream, and makes the requests to it that ``benchmarks.pauses`` measures."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from benchmarks.client import Client

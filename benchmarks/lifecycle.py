@@ -3,8 +3,6 @@
 Wall-clock figures need an idle machine. On Linux the server's CPU time is printed too, which depends less on load.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -1,7 +1,5 @@
 """Fills a stream quickly. Messages are prebuilt blocks of bytes, and the acknowledgements are only counted."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from benchmarks.client import Client

@@ -1,7 +1,5 @@
 """Writes measured tables into the benchmark page, with the machine on which they were measured."""
 
-from __future__ import annotations
-
 import os
 import platform
 import re

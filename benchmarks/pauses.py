@@ -6,8 +6,6 @@ server's main thread has used between a PING and its PONG, so other programs and
 needs Linux.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import multiprocessing

@@ -1,7 +1,5 @@
 """A simulated cluster without checkers, with which ``benchmarks.failover`` predicts the time of a failover."""
 
-from __future__ import annotations
-
 import json
 from itertools import permutations
 from typing import Final, assert_never, final

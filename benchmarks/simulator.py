@@ -1,7 +1,5 @@
 """Measures the simulator's speed for ``python -m benchmarks``."""
 
-from __future__ import annotations
-
 from time import process_time
 from typing import Final
 

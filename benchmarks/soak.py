@@ -3,8 +3,6 @@
 ``python -m benchmarks.soak`` prints the figures; ``tests/e2e/test_soak.py`` runs the same, shorter.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import re

@@ -6,8 +6,6 @@ retries. Meanwhile the leaders of the stream, of its consumer and of the meta gr
 if refjs leaves more requests unanswered than nats-server, or if an acknowledged publish is not stored exactly once.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

@@ -4,8 +4,6 @@ The tools have no peer, so each row gives the seconds that the user waits. They 
 core, and a server under test is nats-server.
 """
 
-from __future__ import annotations
-
 import argparse
 import statistics
 import subprocess

@@ -4,8 +4,6 @@ Both sides play the same plans with the same clients, and the same function meas
 measurements are stored in a file beside this module, from which its table in ``docs/evidence/README.md`` is generated.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shlex

@@ -1,7 +1,5 @@
 """The combinations of release, configuration and failure that ``benchmarks.whatif`` plays."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, final

@@ -1,7 +1,5 @@
 """Entry point that makes ``python -m models`` equivalent to ``refjs models``."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 

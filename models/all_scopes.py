@@ -1,7 +1,5 @@
 """The list of scopes (bounded configurations) that ``refjs models`` checks, and the model for each scope."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -5,8 +5,6 @@ checkpoint. The exit code is 0 if the correct code violates no property and ever
 otherwise.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

@@ -5,8 +5,6 @@ status and delivery count of each message. This model does not need to simulate 
 same redelivery as a timeout. The model's clock therefore never advances.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final, final
 

@@ -5,8 +5,6 @@ are generated only for a counterexample, after the search has ended. States must
 with large states should intern their parts.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass

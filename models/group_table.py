@@ -9,8 +9,6 @@ This module is the hot path of the model checker, so mypyc compiles it together 
 contains no Raft logic.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

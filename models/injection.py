@@ -1,7 +1,5 @@
 """Injects a bug into this process by changing the source text of functions. No file changes."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager

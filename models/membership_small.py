@@ -4,8 +4,6 @@ The model tests the production membership rule, ``is_single_voter_change``, on e
 and learner roles.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import combinations, product

@@ -8,8 +8,6 @@ The model takes Raft's agreement for granted, because ``raft_small`` checks it. 
 replica holds a prefix. A leader appends one entry at a time, and a follower receives all missing entries in one step.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from itertools import combinations

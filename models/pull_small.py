@@ -9,8 +9,6 @@ The core's queue of pull requests cannot be copied. Each state is therefore stor
 replayed whenever the search needs that state.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Final, final
 

@@ -10,8 +10,6 @@ If the Raft code and its specification are equivalent, they reach the same set o
 ``models/promela``.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass

@@ -8,8 +8,6 @@ Whichever order the timers fire in, the Raft group must soon elect a leader and 
 server that lost its log must also become able to vote again.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from itertools import permutations
 from typing import Final, final

@@ -8,8 +8,6 @@ A counterexample from the model checker can be converted to a plan file for the 
 replays the steps of the counterexample on complete servers and checks the result.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import dataclass, fields, replace

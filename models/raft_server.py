@@ -1,7 +1,5 @@
 """The state of one server in the Raft models, which consists of the production ``Raft`` object and its disk."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import final
 

@@ -18,8 +18,6 @@ the result of each event in each server state only once. Caching the results per
 distinct server states combine into many group states.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial

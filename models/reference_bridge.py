@@ -1,7 +1,5 @@
 """Conversions between ``refjs.reference`` and the core, for the models and tests that compare them."""
 
-from __future__ import annotations
-
 from refjs import reference
 from refjs.core.stream.entries import Duplicate, Outcome, Publish, Refused, Removed, Skipped, Stored
 from refjs.core.types.config import (

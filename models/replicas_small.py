@@ -12,8 +12,6 @@ serialises it again.
 The model has only one client. Waiting pull requests are covered by ``pull_small`` instead.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from typing import Final, final
 

@@ -6,8 +6,6 @@ built the lookup tables. A new process rebuilds the lookup tables by replaying t
 thousand steps of the production code is enough to restore millions of states.
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import re

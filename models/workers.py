@@ -4,8 +4,6 @@ Unknown integers and injected bugs need the interpreted core. A compiled install
 can import those instead.
 """
 
-from __future__ import annotations
-
 import signal
 import sys
 import time

@@ -1,7 +1,5 @@
 """Runs the ``refjs`` command for ``python -m refjs``."""
 
-from __future__ import annotations
-
 import sys
 
 from refjs.cli.main import main

@@ -4,8 +4,6 @@ A wrong response often appears in only one of thousands of conformance cases. Ch
 repeat many cases before reaching the one that fails.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import islice
 from typing import Final

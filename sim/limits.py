@@ -3,8 +3,6 @@
 The limits in docs/lists/plans.md come from these types.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 from msgspec import Meta

@@ -3,8 +3,6 @@
 pytest loads this plugin in every project, so the simulator is imported only when a marked test runs.
 """
 
-from __future__ import annotations
-
 import inspect
 from typing import Any
 

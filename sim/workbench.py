@@ -4,8 +4,6 @@ The client talks to the production broker through the NATS protocol. Nothing run
 only when ``advance`` is called. The same sequence of calls always produces byte-identical responses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import timedelta
 from typing import Final, Protocol, final

@@ -8,8 +8,6 @@ Environment variables:
 - ``REFJS_COMPILED``: the core must be the compiled one.  ``make test-more`` sets this.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import shutil

@@ -3,8 +3,6 @@
 The build runs only on a machine that has Go.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

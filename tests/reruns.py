@@ -3,8 +3,6 @@
 A name is a test function, or a file if the reason concerns all of its tests.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 RERUNS: Final = {

@@ -7,8 +7,6 @@ listed is fast, so a new test runs at once. ``make test-all WRITE=1`` measures t
 The marker ``smoke`` adds a test whatever it costs. Each area of the product has one complete run with that marker.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path

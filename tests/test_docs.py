@@ -1,7 +1,5 @@
 """The pages, sections, modules and classes that the documentation names exist, and its figures are current."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """``make notebooks`` notices outdated outputs, and the notebooks stay true with other parameters."""
 
-from __future__ import annotations
-
 import base64
 import io
 from pathlib import Path

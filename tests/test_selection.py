@@ -1,7 +1,5 @@
 """``make test`` gets the cases that fit into each function's budget, and ``make nightly`` gets every test once."""
 
-from __future__ import annotations
-
 from collections import Counter
 from pathlib import Path
 

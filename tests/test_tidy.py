@@ -1,7 +1,5 @@
 """The repository keeps the project's code rules, and each rule detects code that breaks it."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from collections.abc import Callable, Iterator

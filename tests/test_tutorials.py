@@ -1,7 +1,5 @@
 """Check the examples on the pages about the simulator, the conformance suite and the model checker."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

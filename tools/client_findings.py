@@ -1,7 +1,5 @@
 """Builds the table of docs/lists/client-findings.md from the baselines beside the drivers."""
 
-from __future__ import annotations
-
 import json
 
 from refjs.conform.client.findings import group_by_cause

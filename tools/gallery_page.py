@@ -1,7 +1,5 @@
 """``python -m tools.gallery_page``: reproduce every listed bug and write docs/lists/gallery.md."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -3,8 +3,6 @@
 The list has the bugs that lose or withhold messages, or bring removed ones back, and that depend on a configuration.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from typing import Final

@@ -1,7 +1,5 @@
 """``make lists``: write the look-up pages in docs/lists from their sources."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping
 from inspect import cleandoc

@@ -12,8 +12,6 @@ IDs are literals, so that they are found by reading and by searching.  An ID tha
 error: coverage of a rule that does not exist is none.
 """
 
-from __future__ import annotations
-
 import argparse
 import ast
 import json

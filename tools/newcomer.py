@@ -4,8 +4,6 @@ The environment has an empty home directory and an empty cache.  Its PATH has on
 utilities: no Go, Node.js, SPIN or C compiler.  Only the settings that pip needs to reach its index are kept.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -4,8 +4,6 @@ Each argument is the name of a part or a path of tests. The default is every par
 on two cores, so the summary says if one needs splitting.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

@@ -4,8 +4,6 @@
 its conclusion. The executed notebooks are left in ``build/notebooks``.
 """
 
-from __future__ import annotations
-
 import argparse
 import ast
 import base64

@@ -1,7 +1,5 @@
 """``python -m tools.plan_page``: write the tables of faults and client actions into docs/lists/plans.md."""
 
-from __future__ import annotations
-
 import ast
 from enum import Enum
 from inspect import cleandoc, getsource

@@ -3,8 +3,6 @@
 CI runs this at a low priority while other tests wait for servers. The interop tests then find their builds cached.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 

@@ -6,8 +6,6 @@ starts in an empty directory.  Otherwise the shell starts in a fresh clone.  A c
 or if it takes longer than ``COMMAND_SECONDS``.  Blocks in other languages (``text``, ``sh``) are not run.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

@@ -5,8 +5,6 @@ traces that are new or changed, or all of them with ``--anew``. Before you accep
 those of nats-server (docs/test-an-implementation/vectors.md).
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from argparse import ArgumentParser

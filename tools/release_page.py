@@ -1,7 +1,5 @@
 """The page ``docs/spec/releases.md``: the intentional changes and the defects of each nats-server release."""
 
-from __future__ import annotations
-
 import ast
 import json
 import re

@@ -5,8 +5,6 @@ the missing servers that PyPI has. With ``--vector``, it runs only some vectors 
 Without a folder, it only rewrites the page ``docs/spec/releases.md``, as ``make matrix`` does.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

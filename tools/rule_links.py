@@ -3,8 +3,6 @@
 ``make matrix`` writes the page, and turns the ID of each rule that it lists into a link to its row.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 from collections import defaultdict

@@ -4,8 +4,6 @@ docs/internals/contributing.md gives the reasons. ``tests/test_tidy.py`` applies
 samples that break them.
 """
 
-from __future__ import annotations
-
 import ast
 import builtins
 from collections.abc import Iterator

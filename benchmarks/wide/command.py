@@ -1,7 +1,5 @@
 """Times every feature beside nats-server with ``sync_interval: always``, and prints the worst rows first."""
 
-from __future__ import annotations
-
 import argparse
 import random
 import re

@@ -4,8 +4,6 @@ A job prepares its streams, and returns a function that does a number of operati
 unless the server has done all the work.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import shutil

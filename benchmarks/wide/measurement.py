@@ -1,7 +1,5 @@
 """Plays each job with each load on all targets. The targets take turns, so that other load affects them alike."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack

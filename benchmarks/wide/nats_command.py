@@ -1,7 +1,5 @@
 """Runs the ``nats`` command, and reads the times that ``nats bench`` prints."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

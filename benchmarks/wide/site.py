@@ -1,7 +1,5 @@
 """The running servers of one target, and the ways in which a client reaches them."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Awaitable, Iterator

@@ -3,8 +3,6 @@
 The two then agree with each other, so only a theorem can notice the bug.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from refjs.models.injection import CodeChange

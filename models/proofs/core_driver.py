@@ -3,8 +3,6 @@
 An operation becomes the log entries that the leader of a standalone server proposes for it.
 """
 
-from __future__ import annotations
-
 from typing import assert_never, final
 
 from refjs.core.consumer import consumer as core

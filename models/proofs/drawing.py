@@ -1,7 +1,5 @@
 """Draws the configurations, states and operations of a scope from a source of inputs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import permutations
 from string import ascii_lowercase

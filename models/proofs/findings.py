@@ -1,7 +1,5 @@
 """The work of one worker process: it checks an obligation or an injected bug, and explains each counterexample."""
 
-from __future__ import annotations
-
 import time
 from typing import Final, NamedTuple
 

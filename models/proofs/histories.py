@@ -5,8 +5,6 @@ that fails is played again from its start, and loses the operations that the fai
 A client in a history responds only to deliveries that it has received.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from itertools import combinations

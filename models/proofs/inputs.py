@@ -1,7 +1,5 @@
 """The sources of the choices and the numbers of a run: unknowns (``paths``), a recording or a random generator."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple, final

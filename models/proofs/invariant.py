@@ -3,8 +3,6 @@
 Each claim is a single comparison where possible, because assuming one does not split a path.
 """
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 from refjs.models.proofs.operations import Ack, CreateConsumer, Operation, Purge, Wait

@@ -1,7 +1,5 @@
 """The lemmas, which show that three stand-ins behave like the real code that they replace in the theorems."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import permutations
 from typing import Final, NamedTuple

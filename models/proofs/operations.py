@@ -1,7 +1,5 @@
 """The operations of clients and timers, their replies, and the step that a theorem describes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

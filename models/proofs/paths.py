@@ -4,8 +4,6 @@ The function is run from its start for each path. A run repeats the decisions of
 decision that has another outcome, and takes that outcome.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cache

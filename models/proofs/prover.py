@@ -1,7 +1,5 @@
 """Divides the proof into obligations, and checks one obligation on all its paths."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator
 from functools import partial

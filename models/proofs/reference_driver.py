@@ -1,7 +1,5 @@
 """Puts the reference's ``JetStream`` into a given state, applies operations to it, and reads its state back."""
 
-from __future__ import annotations
-
 from typing import assert_never, final
 
 from refjs import reference

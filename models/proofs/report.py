@@ -1,7 +1,5 @@
 """The ``refjs models prove`` command: check every obligation and every injected bug, and print the verdict."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import json

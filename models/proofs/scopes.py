@@ -3,8 +3,6 @@
 Every theorem is proved in every scope. A single scope with all features would have too many paths.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal, NamedTuple, get_args
 
 from refjs.models.proofs.operations import (

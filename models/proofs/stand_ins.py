@@ -3,8 +3,6 @@
 ``lemmas`` compares the first three with the code that they replace. The others only carry an unknown through a text.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sized
 from contextlib import ExitStack, contextmanager
 from typing import Final, final

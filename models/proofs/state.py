@@ -1,7 +1,5 @@
 """The state of a stream and its consumers, as the theorems see it in both the core and the reference."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from refjs.reference.config import ConsumerConfig, StreamConfig

@@ -1,7 +1,5 @@
 """Applies operations to the core and the reference side by side, and judges each step."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final, NamedTuple, final
 

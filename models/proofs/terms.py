@@ -4,8 +4,6 @@ A ``Term`` is a linear expression over named unknowns. Comparing two terms asks 
 ``paths`` arranges to be true in one run and false in another. Any other use of a term raises an exception.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from itertools import count

@@ -1,7 +1,5 @@
 """Declares a theorem: a generator that yields its claims about one step. Its ``if`` statements are the premises."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Writes a history as a vector (docs/test-an-implementation/vectors.md), which expects the reference's answers."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final, assert_never, final
 

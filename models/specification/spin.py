@@ -5,8 +5,6 @@ code. The specification and the code must reach the same set of state summaries,
 specification or only the code can reach a state summary, one of the two has a bug.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """The ``refjs models spin`` command, which checks the Promela specification and prints a table of results."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ Each SPIN search must visit exactly the number of states listed here. An unexpec
 ended early or that the behaviour of the specification has changed.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final, final
 

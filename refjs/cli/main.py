@@ -8,8 +8,6 @@ Ctrl-C during an import prints no traceback.
 run by ``refjs.cli.subcommand``.
 """
 
-from __future__ import annotations
-
 import importlib
 import os
 import signal

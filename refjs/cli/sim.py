@@ -1,7 +1,5 @@
 """``refjs sim``: the simulator's commands, joined with ``sim app --exec``, which runs against test servers."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 
 from refjs.core.types.guarantee import Guarantee

@@ -1,7 +1,5 @@
 """Parses the arguments of a subcommand with argparse and runs it. ``refjs serve`` does not use this module."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from contextlib import redirect_stderr

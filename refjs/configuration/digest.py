@@ -3,8 +3,6 @@
 Variables and includes are resolved before hashing. Comments, key order and number formatting do not affect the digest.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterator

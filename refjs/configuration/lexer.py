@@ -5,8 +5,6 @@ like a number is read as a string. The lexer silently ignores a stray ``/`` and 
 nesting with an explicit stack, so nesting depth is unlimited.
 """
 
-from __future__ import annotations
-
 import re
 from enum import Enum, unique
 from typing import Final, final

@@ -4,8 +4,6 @@ An empty string means that an option is unset. Durations are in nanoseconds and 
 are defined in ``refjs.core.account.config``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import field
 from enum import Enum, unique

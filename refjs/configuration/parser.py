@@ -4,8 +4,6 @@ The parser assigns each value to the last key that it read, even if braces appea
 key is repeated, the last value wins.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import re

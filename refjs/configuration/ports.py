@@ -1,7 +1,5 @@
 """nats-server's default host and ports, and the port number that requests a free port."""
 
-from __future__ import annotations
-
 from typing import Final
 
 DEFAULT_PORT: Final = 4222

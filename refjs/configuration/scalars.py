@@ -1,7 +1,5 @@
 """Reads the scalar values of a configuration file: strings, booleans, numbers, dates and variables (CFG-GRM-002)."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The token types of a configuration file, and a cursor over the file's text."""
 
-from __future__ import annotations
-
 import re
 from enum import Enum, unique
 from typing import Final, NamedTuple, final

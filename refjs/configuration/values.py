@@ -1,7 +1,5 @@
 """Parsed configuration values and their source locations."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple, final
 
 from refjs.support.redaction import redact_secrets

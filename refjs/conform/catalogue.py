@@ -5,8 +5,6 @@ API error is written as a table row and also counts as a rule. The parser ignore
 matrix (``make matrix``) and the conformance reports use the parsed rules.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Final, final

@@ -1,7 +1,5 @@
 """The Python API that runs selected test vectors against a server and returns the verdicts."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 The help of each subcommand lists its exit codes.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import signal

@@ -1,7 +1,5 @@
 """Loads the built-in test vectors and selects the vectors that apply to a server."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from fnmatch import fnmatchcase

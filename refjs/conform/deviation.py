@@ -1,7 +1,5 @@
 """The record of one way in which a server's behaviour differs from the reference."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import StrEnum, unique
 from typing import final

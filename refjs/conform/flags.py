@@ -1,7 +1,5 @@
 """The options for logins, TLS, levels and the scorecard, which ``refjs conform run`` and ``hunt`` share."""
 
-from __future__ import annotations
-
 import argparse
 from pathlib import Path
 from typing import Final

@@ -4,8 +4,6 @@ A test *needs* every level whose features it uses, and it *belongs* to the highe
 derived from the test's steps, so they also apply to generated tests and to a user's own vectors.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import StrEnum, unique
 from functools import cache

@@ -5,8 +5,6 @@ The profile of a nats-server release (``refjs.core.types.profile``) describes th
 running every vector on every release.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Summarises a run by feature level, for the terminal, as Markdown and as an SVG badge."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence

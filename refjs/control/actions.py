@@ -3,8 +3,6 @@
 Test servers, proxies, the plans of ``refjs sim app --exec`` and the client suite all use these words.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum, unique
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The interface through which sockets hand control requests to the ``Hub``."""
 
-from __future__ import annotations
-
 from collections.abc import Coroutine
 from typing import Any, Protocol
 

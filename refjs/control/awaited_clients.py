@@ -1,7 +1,5 @@
 """What the test clock waits for apart from acks: handlers that send none, holds, and disconnected clients."""
 
-from __future__ import annotations
-
 import time
 from itertools import count
 from typing import Final, final

@@ -1,7 +1,5 @@
 """An event loop in a thread of its own, so that both blocking and asyncio clients can use what runs on it."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Coroutine

@@ -1,7 +1,5 @@
 """The test clock, which runs at the speed of real time unless it is stopped, and which can jump forward."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager

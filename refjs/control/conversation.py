@@ -4,8 +4,6 @@ A conversation takes control requests out of the traffic, and reports deliveries
 never sees a control request, so no stream stores one and no rule affects one.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from functools import partial

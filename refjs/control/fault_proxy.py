@@ -1,7 +1,5 @@
 """``FaultProxy``, which puts the fault rules of a test server in front of any NATS server."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from contextlib import closing

@@ -1,7 +1,5 @@
 """The field types of the control API. Each type has a JSON schema and a parser that explains bad values."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """Splits the traffic of a client connection into frames, and finds the kinds by which fault rules select them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ sends to another origin only with a CORS permission that the server never gives.
 header. Without a token, ``Host`` must name the loopback interface, which defeats DNS rebinding.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from http import HTTPStatus

@@ -1,7 +1,5 @@
 """The test servers and snapshots of one process, and the dispatch of control requests to their handlers."""
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import inspect

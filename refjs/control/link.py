@@ -4,8 +4,6 @@
 ``SocketLink`` is one in front of any server.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from abc import ABC, abstractmethod

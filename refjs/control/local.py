@@ -1,7 +1,5 @@
 """Runs test servers in a thread of the current process, for the pytest fixtures and for scripts."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

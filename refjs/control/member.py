@@ -1,7 +1,5 @@
 """One server of a test server: the core, its disk, and the faults that affect the whole server."""
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Mapping, Sequence

@@ -11,8 +11,6 @@ function. It returns the fields of the reply, including ``text``, a list of line
 The table names each handler instead of importing it, so that a client does not load the server.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, final

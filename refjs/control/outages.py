@@ -4,8 +4,6 @@ The faults that affect whole servers have the same names as in the simulator's p
 (docs/lists/plans.md).
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from refjs.control.actions import Action

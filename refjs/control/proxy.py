@@ -1,7 +1,5 @@
 """A TCP proxy that applies fault rules to the clients of any NATS server."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -1,7 +1,5 @@
 """Sends control requests to another process, over NATS or HTTP. This module needs only the standard library."""
 
-from __future__ import annotations
-
 import json
 import re
 import socket

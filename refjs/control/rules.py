@@ -1,7 +1,5 @@
 """Fault rules, which select frames between a client and its server. A ``Link`` applies their actions."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict, dataclass

@@ -4,8 +4,6 @@ The members of a cluster exchange their messages in memory, and their disks are 
 sandbox runs its members until none has work left. The clock can therefore move whenever the clients are quiet.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import deque

@@ -1,7 +1,5 @@
 """Generates the JSON schemas of the control API from the table of operations."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

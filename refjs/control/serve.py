@@ -1,7 +1,5 @@
 """Runs ``refjs serve --testing``: checks the options, and serves a ``Hub`` until a signal stops the process."""
 
-from __future__ import annotations
-
 import gc
 import os
 import re

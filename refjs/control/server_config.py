@@ -1,7 +1,5 @@
 """The configuration that ``create`` accepts. It comes over the network, so it can read no file and no variable."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from typing import Final

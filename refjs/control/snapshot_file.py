@@ -7,8 +7,6 @@ A snapshot file consists of the line ``refjs snapshot 1``, the SHA-256 hash of t
 of ``refjs.core.storage.codec``.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from hashlib import sha256
 from typing import Final, final

@@ -1,7 +1,5 @@
 """Classifies the messages between a test server and its clients by kind, stream and consumer."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from refjs.core.jetstream.consumers.reply_subjects import has_all_ack_tokens, parse_clamped_number, to_v1_subject

@@ -5,10 +5,9 @@ Most programs use only a few of refjs's dataclasses. Type checkers and mypyc tre
 ``dataclass`` decorator.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
+from annotationlib import Format, get_annotations
 from collections.abc import Callable
 from types import FunctionType
 from typing import TYPE_CHECKING, Final, final
@@ -38,6 +37,8 @@ def _lazy_dataclass[T](
     def decorate(cls: type[T]) -> type[T]:
         if any(map(dataclasses.is_dataclass, cls.__mro__[1:])):  # Let the standard library handle inherited fields.
             return dataclasses.dataclass(slots=True, init=init, frozen=frozen, kw_only=kw_only)(cls)
+        # A field may name the class itself, or a class that is defined later.
+        cls.__annotations__ = get_annotations(cls, format=Format.FORWARDREF)
         own, fields = dict(vars(cls)), cls.__annotations__
         kept = {name: own[name] for name in (*fields, "__module__", "__post_init__") if name in own}
 

@@ -9,8 +9,6 @@ A healthy consumer meets most of these conditions all the time. For example, a b
 therefore depends on how long the consumer has made no progress.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Final, final
 

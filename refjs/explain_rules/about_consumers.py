@@ -1,7 +1,5 @@
 """The rules for one consumer: what it skips, what it awaits, and what it has done with each message."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """The findings for a stream, its messages or a consumer that an earlier examination saw, and that a restart lost."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.types.config import StorageKind, StreamConfig

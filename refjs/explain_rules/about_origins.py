@@ -1,7 +1,5 @@
 """The rules for a mirror or a source that copies nothing."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The rules for the states and settings of a stream that make a publish fail."""
 
-from __future__ import annotations
-
 from refjs.core.types.config import Discard
 from refjs.core.wire import headers
 from refjs.explain_rules.about_removals import find_reached_limit, is_delete_marker

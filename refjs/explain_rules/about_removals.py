@@ -1,7 +1,5 @@
 """The rules for why a stream has removed a message, and why it keeps one."""
 
-from __future__ import annotations
-
 from refjs.core.types.config import Discard, Retention
 from refjs.core.types.units import Seq
 from refjs.core.wire import headers

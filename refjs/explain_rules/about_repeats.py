@@ -1,7 +1,5 @@
 """The rules for messages that an application receives more than once."""
 
-from __future__ import annotations
-
 from itertools import combinations, islice
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Explains what happened to a stream, to one of its messages, or to a message ID."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial

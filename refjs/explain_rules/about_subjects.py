@@ -1,7 +1,5 @@
 """Explains where the last publish on a subject went, and where the next one would go."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final

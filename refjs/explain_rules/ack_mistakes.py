@@ -1,7 +1,5 @@
 """Finds the mistakes in a client's acks, most of which the server accepts or ignores without a word."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from refjs.core.api_json.delivery_requests import decode_nak_delay

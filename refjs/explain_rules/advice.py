@@ -1,7 +1,5 @@
 """For the common errors: the rule that produces each error, and what a client can change to avoid it."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.types.config import ConsumerConfig, Retention, StreamConfig

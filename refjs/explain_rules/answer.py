@@ -1,7 +1,5 @@
 """Questions about a server, and their answers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace

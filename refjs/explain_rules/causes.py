@@ -3,8 +3,6 @@
 Within a symptom, a specific cause precedes a general one, and an event precedes a setting that merely permits it.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum, StrEnum
 from typing import Final
 

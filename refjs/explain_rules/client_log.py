@@ -1,7 +1,5 @@
 """Records what the clients of one server send and receive, and the mistakes that they make."""
 
-from __future__ import annotations
-
 import json
 from collections import OrderedDict
 from difflib import get_close_matches

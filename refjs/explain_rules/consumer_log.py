@@ -1,7 +1,5 @@
 """Records the changes to consumers: their creation and deletion, and their deliveries and acks."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from refjs.core.consumer import entries

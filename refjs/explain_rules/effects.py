@@ -1,7 +1,5 @@
 """Follows each finding to its cause, so that one cause with many effects is one problem."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final, final

@@ -4,8 +4,6 @@ A test server supplies them from its own state (``recorded_facts``), and any oth
 (``refjs.explain.live``). Past events are ``Decision`` objects in a ``Record``, which a recorder or a listener writes.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections import defaultdict
 from collections.abc import Callable, Iterable

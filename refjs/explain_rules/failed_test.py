@@ -1,7 +1,5 @@
 """Selects the findings that most likely explain why a test failed."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.explain_rules.answer import Question, answer_question

@@ -1,7 +1,5 @@
 """Builds the ``nats`` command that removes a cause. A suggested value is usually twice the current one."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable
 from contextlib import suppress

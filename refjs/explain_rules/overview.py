@@ -1,7 +1,5 @@
 """The state of a whole server as JSON, for the web page."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter

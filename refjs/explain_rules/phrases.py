@@ -1,7 +1,5 @@
 """Formatting of the names, durations and counts that appear in explanations."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

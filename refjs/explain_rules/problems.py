@@ -1,7 +1,5 @@
 """Applies the rules widely: to a whole account for its problems, and around a question for the cause of a symptom."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial

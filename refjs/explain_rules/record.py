@@ -4,8 +4,6 @@ Each kind of data has its own limit, so that heavy traffic cannot push out a rar
 consumer. The record holds no payloads and no credentials.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from collections.abc import Callable
 from dataclasses import dataclass, field

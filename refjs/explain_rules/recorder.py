@@ -1,7 +1,5 @@
 """The recorder, which attaches an observer to each server and holds the record that the observers write."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import final
 

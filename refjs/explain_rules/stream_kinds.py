@@ -1,7 +1,5 @@
 """Replaces general advice that would harm a key-value bucket, an object store or a queue."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.types.config import Retention, StreamConfig

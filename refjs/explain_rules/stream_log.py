@@ -1,7 +1,5 @@
 """Records the changes to streams: which messages were stored, rejected or removed, and why."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Sequence
 from typing import Final, final

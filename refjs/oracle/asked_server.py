@@ -3,8 +3,6 @@
 After each oracle request, the server reports the data that it sent to each client and the time of its next timer.
 """
 
-from __future__ import annotations
-
 import base64
 from typing import Final, final
 

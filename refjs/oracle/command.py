@@ -1,7 +1,5 @@
 """``refjs oracle``, which reads requests from stdin and writes responses to stdout, one JSON object per line."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

@@ -5,8 +5,6 @@ field names as the conformance test vectors. Each oracle request is fully valida
 request has no effect.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Callable, Mapping

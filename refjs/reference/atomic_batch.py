@@ -4,8 +4,6 @@ The server keeps the messages of an open batch aside. When the last message comm
 batch as a whole, and then stores the messages with consecutive sequences.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Final

@@ -5,8 +5,6 @@ settles only if a majority of the stream's old servers and all of its new server
 tags of a server that is down, whereas a real meta leader forgets them when it restarts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple

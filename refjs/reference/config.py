@@ -5,8 +5,6 @@ libraries can have different defaults than the server. A limit of 0 or -1 means 
 description says otherwise.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final, Literal
 

@@ -17,8 +17,6 @@ This module decides which message is delivered next. The ``pull`` module decides
 which pull request.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import NamedTuple
 

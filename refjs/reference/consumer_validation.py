@@ -3,8 +3,6 @@
 If a configuration has several errors, each function returns the error that nats-server reports first.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from typing import Final

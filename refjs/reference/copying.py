@@ -5,8 +5,6 @@ and gives each message a new sequence and timestamp (STR-SEQ-005). Both read the
 (STR-MIR-009). This model copies each message at once, whereas a server does so in the background.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from refjs.reference import counters, markers, retention

@@ -1,7 +1,5 @@
 """Counter streams, in which each subject is a counter and each stored message holds the counter's new total."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace

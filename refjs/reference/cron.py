@@ -1,7 +1,5 @@
 """Finds the next time that matches a cron expression with six fields (STR-SCH-001)."""
 
-from __future__ import annotations
-
 import re
 from datetime import datetime, timedelta, tzinfo  # noqa: TID251 (only for the calendar, not for the clock)
 from itertools import product

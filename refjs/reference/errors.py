@@ -1,7 +1,5 @@
 """The error reply of the JetStream API."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -4,8 +4,6 @@ A fast batch is not atomic: the stream stores each message when it arrives (STR-
 message carries the fields of ``FastStep``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Final, Literal, NamedTuple

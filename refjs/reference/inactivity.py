@@ -5,8 +5,6 @@ A consumer with an ``inactive_threshold`` is deleted after it has been idle for 
 delay of up to a second, which this model leaves out.
 """
 
-from __future__ import annotations
-
 from refjs.reference.config import DEFAULT_INACTIVE_THRESHOLD
 from refjs.reference.pull import PullQueue
 

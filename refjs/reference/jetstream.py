@@ -5,8 +5,6 @@ the other modules of this package implement. The method then calls ``propagate``
 new and removed messages and serves the waiting pull requests.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Literal

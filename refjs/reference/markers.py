@@ -3,8 +3,6 @@
 Without a marker, a consumer would never learn that a key of a key-value bucket has expired.
 """
 
-from __future__ import annotations
-
 from refjs.reference.config import SECOND, StreamConfig
 from refjs.reference.message import Message
 from refjs.reference.time_text import format_duration

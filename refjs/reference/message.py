@@ -1,7 +1,5 @@
 """Defines a stream message and the sizes that count towards the stream's limits."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase

@@ -1,7 +1,5 @@
 """Core NATS subscriptions, on which clients receive push deliveries and republished messages."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import NamedTuple
 

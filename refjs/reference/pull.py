@@ -7,8 +7,6 @@ a status message. The waiting pull requests receive messages in turn, one messag
 The code for consumer pauses and priority policies is at the end of the file, and can be skipped on a first reading.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from refjs.reference.consumer import Consumer, Delivery, SequencePair

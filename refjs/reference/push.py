@@ -4,8 +4,6 @@ A push consumer chooses, redelivers and tracks messages exactly as a pull consum
 differs: the deliver subject must have a subscriber, and flow control and the rate limit must leave room.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.reference.config import SECOND

@@ -4,8 +4,6 @@ Both requests select a single message in the same way. A direct get can also ret
 of several subjects. Neither request changes the stream or a consumer.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from typing import Final
 

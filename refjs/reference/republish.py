@@ -1,7 +1,5 @@
 """Sends a copy of each newly stored message to core NATS subscribers, if the stream has ``republish``."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from refjs.reference.pubsub import PubSub

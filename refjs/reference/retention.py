@@ -10,8 +10,6 @@ message that reaches ``max_deliver`` does not count as acknowledged, so ``max_de
 stream (STR-RET-004).
 """
 
-from __future__ import annotations
-
 from refjs.reference.config import ConsumerConfig
 from refjs.reference.consumer import Consumer
 from refjs.reference.errors import ApiError

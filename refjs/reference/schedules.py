@@ -4,8 +4,6 @@
 at most one schedule.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, tzinfo  # noqa: TID251 (only for the calendar, not for the clock)
 from typing import Final

@@ -1,7 +1,5 @@
 """Defines the ``Server`` class, which combines several streams with one clock and one set of subscriptions."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

@@ -9,8 +9,6 @@ The calls into ``counters``, ``markers`` and ``schedules`` do nothing unless tho
 on a first reading.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 If a configuration has several errors, each function returns the error that nats-server reports first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from itertools import combinations, permutations

@@ -4,8 +4,6 @@ A subject is a list of tokens separated by dots. In a pattern, ``*`` matches exa
 one or more tokens, so ``a.>`` matches ``a.b`` and ``a.b.c`` but not ``a``.
 """
 
-from __future__ import annotations
-
 import re
 
 

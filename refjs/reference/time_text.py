@@ -1,7 +1,5 @@
 """Converts durations and timestamps to and from the text that headers and error messages use."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime, timedelta, tzinfo  # noqa: TID251 (only for the calendar, not for the clock)
 from fractions import Fraction

@@ -4,8 +4,6 @@ The destination can reuse the tokens that the source's wildcards have matched. F
 ``orders.*.>`` to ``{{wildcard(1)}}.new.>`` turns ``orders.eu.7`` into ``eu.new.7``.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """The time budget of a search."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Iterator
 from typing import final

@@ -4,8 +4,6 @@ Two servers also differ by chance, because of races within each of them. A diffe
 show it at rates that chance cannot explain.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from enum import StrEnum, unique
 from math import comb

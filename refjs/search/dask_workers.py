@@ -1,7 +1,5 @@
 """Plays cases on a Dask cluster. The ``campaign`` extra must be installed locally and on the workers."""
 
-from __future__ import annotations
-
 import logging
 import pickle
 import threading

@@ -4,8 +4,6 @@ A task is a generator. It yields a round of cases, receives their results in the
 next. One task typically plays a new case, and then confirms and shrinks its failure.
 """
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Callable, Generator, Hashable, Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Runs whole searches side by side. Each has its own process, so that one that dies does not end the others."""
 
-from __future__ import annotations
-
 import os
 import pickle
 import signal

@@ -1,7 +1,5 @@
 """One run of a command that searches: its budget, its progress display, and what an interrupt does to it."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager

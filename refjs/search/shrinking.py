@@ -5,8 +5,6 @@ shrinker tries to remove all parts, then each half, and so on down to single par
 keep the failure, the next round combines them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterator, Sequence
 from enum import Enum, auto, unique
 from functools import partial

@@ -1,7 +1,5 @@
 """Handles Ctrl-C and SIGTERM, so that a search can stop its workers and report what it has found."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Callable, Iterable, Iterator

@@ -1,7 +1,5 @@
 """The verdict of a search, as an exit code, a headline and JSON."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from refjs.support.exit_codes import Exit

@@ -4,8 +4,6 @@
 shutdown then waits for that lock for ever. This module therefore defers signals during every call into that package.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

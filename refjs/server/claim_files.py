@@ -4,8 +4,6 @@ A full resolver stores the JWT of every account. A cache resolver stores a limit
 their TTL expires.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

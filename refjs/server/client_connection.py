@@ -1,7 +1,5 @@
 """A client connection, which parses incoming bytes in parts, so that other clients are served in between."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

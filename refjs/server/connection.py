@@ -1,7 +1,5 @@
 """The byte-level handling shared by all connections: the peer address, writing and closing."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import sys

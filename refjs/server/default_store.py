@@ -4,8 +4,6 @@ The default is the user's state directory, because the temporary directory does 
 0.5.0, refjs used the temporary directory, as nats-server does.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Converts the server options into the values that the monitoring endpoints report (EVT-MON-002)."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

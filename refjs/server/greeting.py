@@ -1,7 +1,5 @@
 """The startup log lines that summarize the configuration and warn about risky settings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Rate limiting for TLS handshakes. Connections over the limit are closed before the handshake (CFG-TOP-010)."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final, final
 

@@ -3,8 +3,6 @@
 Such a listener accepts other machines only if they must log in, or if the server belongs to a cluster.
 """
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """The server's signing key and encryption key, which are generated at every start."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from nacl.exceptions import CryptoError

@@ -4,8 +4,6 @@ The server has a real store, and never discards data from it on purpose. It ther
 a restart or a power failure. A test server gives up those too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final, final
 

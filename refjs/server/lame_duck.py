@@ -1,7 +1,5 @@
 """Lame duck mode, which notifies clients and disconnects them gradually to avoid a reconnect storm (PRO-LIV-003)."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from typing import Final

@@ -1,7 +1,5 @@
 """Creates listening sockets, and formats addresses and listen errors as nats-server does."""
 
-from __future__ import annotations
-
 import os
 import socket
 from typing import Final

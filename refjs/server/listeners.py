@@ -5,8 +5,6 @@ start accepting connections after the broker has been created. The client listen
 lame duck mode or shuts down.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """Routes monitoring requests (``-m``) by path to the pages in ``refjs.core.broker.monitoring`` (EVT-MON-001)."""
 
-from __future__ import annotations
-
 import gc
 import json
 import re

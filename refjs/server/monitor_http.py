@@ -3,8 +3,6 @@
 As in nats-server, every method is treated like GET, except that a response to HEAD has no body.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """The monitoring listener, which serves HTTP, or HTTPS with the client listener's certificate (CFG-TOP-009)."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from http import HTTPStatus

@@ -1,7 +1,5 @@
 """Sets up operator mode: validates the trust settings, creates the account JWT store and logs the operators."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import replace
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Configuration reload rules, which define the settings that may change and how changes are logged (CFG-RLD)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from hashlib import sha256

@@ -3,8 +3,6 @@
 Using a random ID instead of generating a key pair saves startup time and memory.
 """
 
-from __future__ import annotations
-
 import os
 from typing import NoReturn, final
 

@@ -1,7 +1,5 @@
 """Delays the start of a server until its disk can read the JetStream metadata."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import replace

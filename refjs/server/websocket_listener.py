@@ -1,7 +1,5 @@
 """The WebSocket listener, which serves browsers and other clients that use NATS over WebSocket (CFG-WS-001)."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from typing import Final, final

@@ -1,7 +1,5 @@
 """The base class for errors in user input, so that commands can report all such errors in the same way."""
 
-from __future__ import annotations
-
 
 class BadInputError(Exception):
     """The user's input is invalid. The error message is one sentence that explains why."""

@@ -1,7 +1,5 @@
 """Detects whether the installed core was compiled with mypyc or runs as plain Python."""
 
-from __future__ import annotations
-
 import os.path
 from importlib.machinery import EXTENSION_SUFFIXES
 from typing import Final

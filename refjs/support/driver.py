@@ -1,7 +1,5 @@
 """Runs one broker in memory and in virtual time, for ``BrokerLink`` and ``refjs.testing.VirtualServer``."""
 
-from __future__ import annotations
-
 from typing import Final, Protocol, assert_never
 
 from refjs.core.engine.events import (

@@ -4,8 +4,6 @@ The core measures time in integer nanoseconds. A server's configuration and the 
 grammar, which lacks days.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import timedelta
 from typing import Final

@@ -3,8 +3,6 @@
 ``refjs explain`` has the codes of monitoring plugins instead, and ``refjs serve`` has those of nats-server.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum, unique
 
 

@@ -1,7 +1,5 @@
 """Converts between the bytes of protocol frames and the strings and header lists that vectors use."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Prints a verdict in its colour."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from rich.console import Console

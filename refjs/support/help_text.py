@@ -1,7 +1,5 @@
 """Lays out the help of a command: its description, examples and exit codes, and its subcommands by task."""
 
-from __future__ import annotations
-
 import argparse
 import textwrap
 from collections.abc import Mapping, Sequence

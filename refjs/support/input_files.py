@@ -1,7 +1,5 @@
 """Reads a file that a user has named, which may be a pipe, or endless like ``/dev/zero``."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os

@@ -1,7 +1,5 @@
 """Records bugs in refjs itself, so that a run can continue and its report can mention them."""
 
-from __future__ import annotations
-
 import traceback
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 Python discards any exception that a finalizer raises. A search reacts only to its first signal, so it would not stop.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager

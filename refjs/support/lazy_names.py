@@ -4,8 +4,6 @@ With lazy re-exports, ``import refjs.testing`` is fast, and an optional dependen
 on it is used.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Mapping
 from importlib import import_module

@@ -1,7 +1,5 @@
 """Raises the limit on open files, whose default is only 256 on macOS and 1,024 on Linux."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

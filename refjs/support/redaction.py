@@ -4,8 +4,6 @@ A message may quote a value that the user put in the wrong place, so no caller c
 the configuration errors therefore pass all their text through ``redact_secrets``.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

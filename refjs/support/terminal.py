@@ -5,8 +5,6 @@ must never be interpreted as a terminal escape sequence or as markup for the ric
 ``rich.text.Text`` or the ``style`` argument, never with rich markup.
 """
 
-from __future__ import annotations
-
 import re
 import threading
 import time

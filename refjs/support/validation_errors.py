@@ -1,7 +1,5 @@
 """Rewords the validation errors of msgspec for users."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Final

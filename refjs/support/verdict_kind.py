@@ -1,7 +1,5 @@
 """The kinds of verdict on a run."""
 
-from __future__ import annotations
-
 from enum import StrEnum, unique
 
 

@@ -3,8 +3,6 @@
 ``refjs serve`` does not use this module, because it has nats-server's flags.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Callable

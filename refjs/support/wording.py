@@ -1,7 +1,5 @@
 """Formats counts, lists and quoted text for the messages of all tools."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Iterable

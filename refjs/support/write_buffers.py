@@ -1,7 +1,5 @@
 """Reports the write buffers that their sockets have not emptied. The core decides what follows from that."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, Protocol, final
 

@@ -5,8 +5,6 @@ zero does not mean octal, and ``1:30`` is not a number. A field that expects a s
 written.
 """
 
-from __future__ import annotations
-
 import math
 import re
 import sys

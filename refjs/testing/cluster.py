@@ -4,8 +4,6 @@ The same test can run against refjs and against a released nats-server. A restar
 store directory.
 """
 
-from __future__ import annotations
-
 import weakref
 from collections.abc import Callable
 from contextlib import ExitStack

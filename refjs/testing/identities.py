@@ -4,8 +4,6 @@ Each function that creates a JWT puts its keyword arguments into the JWT's ``nat
 fields. To build a JWT with missing or invalid fields, a test can call the low-level function ``token``.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import time

@@ -1,7 +1,5 @@
 """A test server with the options of ``refjs serve``, which include its port and its store directory."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import tempfile

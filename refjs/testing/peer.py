@@ -5,8 +5,6 @@ a free port and its own store directory. Used as a context manager, a server is 
 block and is stopped when the block exits.
 """
 
-from __future__ import annotations
-
 import importlib.metadata
 import os
 import re

@@ -1,7 +1,5 @@
 """A proxy for cluster routes, which partitions servers or delays their traffic without closing any connections."""
 
-from __future__ import annotations
-
 import re
 import socket
 import threading

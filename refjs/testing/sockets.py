@@ -1,7 +1,5 @@
 """Non-blocking TCP connections with callbacks, for the route proxy and for clients that run in real time."""
 
-from __future__ import annotations
-
 import errno
 import selectors
 import socket

@@ -4,8 +4,6 @@ Given the same seed and the same sequence of calls, a ``VirtualServer`` always s
 Timers fire in deadline order, no matter how far the clock is advanced in one call.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from typing import Final, final

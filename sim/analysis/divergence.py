@@ -4,8 +4,6 @@ Differences in the plan or the seed are reported separately, because users usual
 plan or the seed on purpose.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from itertools import zip_longest
 from typing import Final, final

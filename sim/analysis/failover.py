@@ -1,7 +1,5 @@
 """Measures from a history how long a Raft group has no leader after its leader crashes."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.types.units import Nanos

@@ -3,8 +3,6 @@
 An instantaneous fault, such as a clock jump, becomes an interval of zero length.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Final, final

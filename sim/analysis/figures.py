@@ -1,7 +1,5 @@
 """The figures that describe a run's effect on its clients. Experiments and ``refjs sim whatif`` both report these."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Works out which publishes should reach each stream and consumer, also through mirrors and sources, and which did."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import final
 

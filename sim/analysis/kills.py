@@ -1,7 +1,5 @@
 """Says which kind of failure "killed" means in a run. The kind decides whether clients wait milliseconds or seconds."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from refjs.core.cluster.groups.logs import META

@@ -1,7 +1,5 @@
 """Builds a timeline for each server that shows when it was leader, down, paused or partitioned."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum, unique
 from typing import final

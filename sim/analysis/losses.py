@@ -1,7 +1,5 @@
 """Finds the acknowledged messages that are lost, that a consumer has missed, or that are still on their way."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

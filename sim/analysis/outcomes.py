@@ -5,8 +5,6 @@ remove messages, a missing message is labelled as removed. Only the checkers dec
 missing message.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from enum import StrEnum, unique
 from typing import final

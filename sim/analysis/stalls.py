@@ -1,7 +1,5 @@
 """Measures how long publishers and workers made no progress, and how long they needed to recover from the faults."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final, final
 

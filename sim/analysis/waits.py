@@ -1,7 +1,5 @@
 """Measures a run's longest client wait and longest period without a leader, for campaign results."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple, final
 
 from refjs.core.types.units import Nanos

@@ -1,7 +1,5 @@
 """Gives every run the same SQLite files, and makes SQLite wait for its locks in simulated time."""
 
-from __future__ import annotations
-
 import os
 import re
 import sqlite3

@@ -1,7 +1,5 @@
 """Finds and loads the entry point of an application. Nothing is executed before a run, because it could connect."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import re

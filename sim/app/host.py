@@ -1,7 +1,5 @@
 """Hosts an application during one run: starts it, connects it, crashes its services, and records how it ended."""
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import gc

@@ -1,7 +1,5 @@
 """Replaces the clocks, randomness, threads and signals that an application sees, and keeps it from real sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import queue

@@ -1,7 +1,5 @@
 """asyncio's own event loop, with the simulator in place of the selector, the clock and the sockets."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterator

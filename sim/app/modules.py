@@ -1,7 +1,5 @@
 """Executes an application's own modules anew in each run, and imports its libraries once, outside the simulation."""
 
-from __future__ import annotations
-
 import os
 import random
 import sys

@@ -1,7 +1,5 @@
 """Collects what an application prints and logs."""
 
-from __future__ import annotations
-
 import io
 import logging
 import sys

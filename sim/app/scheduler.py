@@ -4,8 +4,6 @@ The threads are real, so thread-local data works. A thread runs until it calls `
 is the application's main thread. While it waits, it resumes the other threads and runs the simulated servers.
 """
 
-from __future__ import annotations
-
 import _thread
 import math
 import sys

@@ -1,7 +1,5 @@
 """Services: the parts of an application that the simulator may crash and restart."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from contextvars import ContextVar

@@ -1,7 +1,5 @@
 """The asyncio transport that connects a client library to a simulated server."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextvars import copy_context

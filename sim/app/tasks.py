@@ -1,7 +1,5 @@
 """Follows the tasks of a Python application, to find one that has died without the application's knowledge."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from dataclasses import dataclass

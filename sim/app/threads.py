@@ -1,7 +1,5 @@
 """Locks and threads that wait in simulated time. ``threading`` and ``queue`` build all other primitives on locks."""
 
-from __future__ import annotations
-
 import _thread
 import ctypes
 import threading

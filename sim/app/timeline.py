@@ -1,7 +1,5 @@
 """Builds the timeline of a simulated application from its plan and its history."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.types.units import MILLISECOND, Nanos

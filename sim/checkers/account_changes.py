@@ -1,7 +1,5 @@
 """Checks that every server enforces the latest change to each account (PRO-AUT-019, PRO-AUT-021)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.types.units import SECOND, Nanos

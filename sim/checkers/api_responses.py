@@ -1,7 +1,5 @@
 """Checkers for API responses: M5 (they follow the rules), M7 (one per request) and M8 (an error is true)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.support.wording import join_with_and

@@ -5,8 +5,6 @@ conservative. A server counts towards a majority only if no fault affects it, an
 membership never changed.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from itertools import groupby

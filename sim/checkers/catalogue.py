@@ -1,7 +1,5 @@
 """The table of properties and their checkers, and the function that checks a whole history."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Checkers for delivery timing (C11: not too early, C13: not too late) and for reported configurations (M4)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import accumulate, pairwise
 from typing import Final

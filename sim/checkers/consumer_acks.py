@@ -1,7 +1,5 @@
 """Checkers for consumer acks: C3 (ack floor), C4 (at-least-once delivery) and C6 (confirmed acks are final)."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import Counter
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Checkers for consumer limits: C5 (pending acks, waiting pulls and batch sizes) and C9 (pausing)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.types.units import Nanos

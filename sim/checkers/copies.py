@@ -1,7 +1,5 @@
 """The checker for P12: mirrors and sourcing streams hold the messages of their origins, once each and in order."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from typing import Final, final

@@ -4,8 +4,6 @@ The checkers merge the deliveries seen by several workers by sorting on the cons
 were not recorded, the deliveries stay in time order.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from typing import Final
 

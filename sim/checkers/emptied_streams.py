@@ -5,8 +5,6 @@ cannot tell which life of the stream a client has seen. The reference judges eac
 change and delete the stream and its consumers stay in the history.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from refjs.support.wording import join_with_and

@@ -4,8 +4,6 @@ Records that only one or two checkers need are stored in time order in ``Evidenc
 ``Evidence.of`` to retrieve all records of one type from ``Evidence.others``.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import pairwise

@@ -4,8 +4,6 @@ A message may be missing only because of a delete, a purge or a stream limit tha
 history records no API requests, no message may be missing and every consumer must deliver every message.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable
 from typing import Final, final

@@ -1,7 +1,5 @@
 """States a verdict in plain words, such as ``failed: an acknowledged message was lost``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final
 

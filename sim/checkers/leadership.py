@@ -1,7 +1,5 @@
 """Checkers for leadership: R1 (one leader per term) and the liveness properties L1, L3 and L4."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections import Counter
 from itertools import pairwise

@@ -6,8 +6,6 @@ lost between two surviving messages are classified as *middle*. Losses are also 
 that lacks a message has diverged even if other replicas still hold the message.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import zip_longest
 from typing import Final

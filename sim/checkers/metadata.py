@@ -1,7 +1,5 @@
 """Checkers for metadata: M1 (creations persist), M2 (conflicting creations), M3 (placement), M6 (deletions persist)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

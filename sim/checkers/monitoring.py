@@ -1,7 +1,5 @@
 """The checker of L7, which judges what the servers' monitoring pages have said."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.types.units import SECOND, Nanos

@@ -1,7 +1,5 @@
 """Lists the origins of a history's mirrors and sourcing streams, and the messages that each one must copy."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple, final
 
 import msgspec

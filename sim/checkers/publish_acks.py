@@ -5,8 +5,6 @@ for the order of the appends. The checker walks through the appends from the hig
 the earliest completion time. An append that started after another append completed must have the higher sequence.
 """
 
-from __future__ import annotations
-
 from itertools import pairwise
 from operator import attrgetter
 from typing import Final, final

@@ -1,7 +1,5 @@
 """Checkers for related publishes: P5 (order per connection), P7 (expected sequences) and P10 (atomic batches)."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.types.units import Nanos, Seq

@@ -3,8 +3,6 @@
 A log digest is a hash of all entries up to an index, so two logs can be compared by comparing their digests.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.types.units import SECOND, Nanos

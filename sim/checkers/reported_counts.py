@@ -1,7 +1,5 @@
 """Checkers for values reported to clients: P13 (timestamps) and P14 (stream counts)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.types.units import MILLISECOND, Nanos, Seq

@@ -1,7 +1,5 @@
 """Checkers for ack-based retention: W1 (work queues), W2 (interest streams) and W3 (acked messages are removed)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.types.units import Nanos, Seq

@@ -1,7 +1,5 @@
 """Reports how many properties a run checked, which properties were not checked, and why."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

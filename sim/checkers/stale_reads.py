@@ -6,8 +6,6 @@ stale reads is only reported as a note on property P2. The search in ``tests.sim
 ``count_misordered_key_ops`` and ``count_misordered_appends``.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple, final
 
 from refjs.core.types.units import Nanos, Seq

@@ -1,7 +1,5 @@
 """Checkers for stream contents: P8 (limits), P9 (counts), P11 (removals persist) and P16 (space is released)."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """Tracks server uptime, so that checkers can allow for state that is reset by a restart or by leaving a group."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """The result types of the checkers: whether a property held, and a description of each violation."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from typing import Final, NewType, final

@@ -1,7 +1,5 @@
 """An operator who keeps changing an account's terms, and users who check that every server enforces them."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 from typing import Final, final

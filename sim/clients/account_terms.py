@@ -1,7 +1,5 @@
 """Random limits, permissions, imports and mappings for an account, as JWT claims and as what they must allow."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final, NamedTuple, final
 

@@ -1,7 +1,5 @@
 """The simulated administrator, which creates and updates streams and consumers, and polls consumer info."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass

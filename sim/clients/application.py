@@ -1,7 +1,5 @@
 """The context shared by all simulated clients: the scheduler, the history and the list of servers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial

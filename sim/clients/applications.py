@@ -5,8 +5,6 @@ use expiring pull requests and double acks. If a client cannot determine whether
 outcome as unknown.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final, NamedTuple, final
 

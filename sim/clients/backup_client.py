@@ -1,7 +1,5 @@
 """A client that backs up a stream, restores the backup under a new name, and compares the two streams' states."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 from typing import Final, final
 

@@ -4,8 +4,6 @@ The client sends each API request without waiting for earlier responses. Whichev
 no server may crash, and the streams that still exist must work.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from hashlib import sha256

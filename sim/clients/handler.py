@@ -4,8 +4,6 @@ The client works with both pull and push consumers. Each acknowledgement is sent
 which acknowledgements the server confirmed.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final, Literal, NamedTuple, final
 

@@ -1,7 +1,5 @@
 """The parts of stream and consumer info that several clients and the monitoring of real servers read."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import final
 

@@ -1,7 +1,5 @@
 """A client that polls the info of a stream and its consumers, and records the responses."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Final, final

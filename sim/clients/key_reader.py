@@ -1,7 +1,5 @@
 """Reads the latest message for a key, which a client needs before a compare-and-set write."""
 
-from __future__ import annotations
-
 from base64 import b64decode
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """Connects the conformance test runner to simulated servers, through the same interface as for real sockets."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, final
 

@@ -4,8 +4,6 @@ An ordered consumer does not acknowledge messages. If the client detects a missi
 it creates a new consumer that starts after the last message received.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final, final
 

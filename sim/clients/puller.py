@@ -1,7 +1,5 @@
 """Pulls batches of messages from a consumer. Each new pull request supersedes the previous request."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Final, NamedTuple, final

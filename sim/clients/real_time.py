@@ -1,7 +1,5 @@
 """Runs the simulator's event queue in real time, and connects its clients to real servers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import partial
 from threading import Event

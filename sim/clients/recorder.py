@@ -4,8 +4,6 @@ The recorder works with any cluster that implements the JetStream API. At the en
 to each server in turn and reads that server's copy of the stream with direct gets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial

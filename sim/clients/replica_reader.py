@@ -1,7 +1,5 @@
 """Reads one real server's copy of a stream with direct gets."""
 
-from __future__ import annotations
-
 from functools import partial
 from hashlib import sha256
 from typing import Final, final

@@ -1,7 +1,5 @@
 """Blocking requests for simulated clients. The rest of the simulation keeps running while a client waits."""
 
-from __future__ import annotations
-
 from typing import final
 
 import msgspec

@@ -4,8 +4,6 @@ No checker predicts the effects of TTLs, counters, schedules or fast batches, bu
 stream's state.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from functools import partial
 from hashlib import sha256

@@ -4,8 +4,6 @@ If a request gets no response, the session does not decide whether the request f
 a broken connection to the application, which decides how to record the operation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import Enum, unique
 from functools import partial

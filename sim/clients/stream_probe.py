@@ -3,8 +3,6 @@
 The probe sends one request at a time with no competing clients, so each response and its effects are predictable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final, final
 

@@ -3,8 +3,6 @@
 It runs after the faults, and sends one request at a time, so it knows what each reply must be.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """The clients of operator mode: an operator who keeps changing accounts, and users who keep trying to use them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Final, Literal, final

@@ -6,8 +6,6 @@ against nats-server. Recorded responses exist for the generated test cases and t
 ``sim.traces.recorded_digests`` and ``sim.traces.recorded_responses``).
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from hashlib import sha256

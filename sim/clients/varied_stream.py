@@ -4,8 +4,6 @@ No checker predicts the responses. The servers' assertions must still hold, and 
 that of the other replicas, of its own snapshot, of its disk and of the model of its consumers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from hashlib import sha256

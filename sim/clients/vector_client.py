@@ -4,8 +4,6 @@
 servers that have been subjected to faults, while other clients are active.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import cache
 from hashlib import sha256

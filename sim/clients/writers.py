@@ -3,8 +3,6 @@
 The concurrent writers never retry a write, because they cannot know whether the first attempt succeeded.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """``refjs sim app``: run a user's application under faults, and explain its first failure."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from argparse import Namespace

@@ -1,7 +1,5 @@
 """``refjs sim campaign``: run many seeds, show progress, and save each result so that the campaign can be resumed."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 from argparse import Namespace

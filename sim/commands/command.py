@@ -3,8 +3,6 @@
 This module defines the options, the help and the exit codes of every subcommand.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from argparse import ArgumentParser, Namespace

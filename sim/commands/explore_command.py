@@ -1,7 +1,5 @@
 """``refjs sim explore``: run coverage-guided fuzzing, and report each violation with a shrunk plan."""
 
-from __future__ import annotations
-
 import sys
 from argparse import Namespace
 from collections import Counter

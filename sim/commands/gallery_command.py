@@ -1,7 +1,5 @@
 """``refjs sim gallery``: reproduce published bugs of nats-server releases, and check that refjs does not have them."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 from typing import Final
 

@@ -3,8 +3,6 @@
 A run is saved either as a plan (YAML) or as a history (JSON lines). A history also contains its plan.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 import sys

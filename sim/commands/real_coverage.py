@@ -1,7 +1,5 @@
 """Says how much a search of real clusters has examined, and decides whether that is enough for it to pass."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.support.wording import format_count

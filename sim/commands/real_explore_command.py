@@ -1,7 +1,5 @@
 """``refjs sim explore --start``: search real clusters, and keep a folder with a report for each finding."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Formats the outcome of ``refjs sim run --start`` for the terminal and as JSON."""
 
-from __future__ import annotations
-
 from dataclasses import asdict, replace
 
 from rich.text import Text

@@ -1,7 +1,5 @@
 """``refjs sim run`` and ``check``: run one simulation or check one history, and write the requested outputs."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 from contextlib import suppress
 from pathlib import Path

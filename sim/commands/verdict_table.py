@@ -1,7 +1,5 @@
 """Formats verdicts as a terminal table or as a JSON object."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """``refjs sim whatif``: predict what each kind of failure would do to the user's own configuration."""
 
-from __future__ import annotations
-
 import re
 from argparse import Namespace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Runs one member of a simulated cluster, and shows its Raft groups and replicas to the online checkers."""
 
-from __future__ import annotations
-
 from collections import deque
 from functools import partial
 from hashlib import sha256

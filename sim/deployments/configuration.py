@@ -1,7 +1,5 @@
 """The configuration of one simulated server, and its translation into broker options."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """The operator's API client, which acts like the ``nats`` CLI logged in to the client or system account."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Final, final

@@ -5,8 +5,6 @@ consumer's leader can be any of the stream's servers. This module places that le
 stream's leader still does the work, but only while it can reach the consumer's leader.
 """
 
-from __future__ import annotations
-
 from itertools import permutations
 from typing import Final, Protocol, final
 

@@ -1,7 +1,5 @@
 """Code shared by the standalone and cluster deployments: client ports, the workload, and periodic statistics."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from functools import partial

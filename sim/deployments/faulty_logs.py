@@ -4,8 +4,6 @@ Each recovery bug is simulated by modifying a server's files just before the ser
 refjs's storage format. The production code of refjs contains none of the simulated recovery bugs.
 """
 
-from __future__ import annotations
-
 from refjs.core.raft.durable_state import DiskStore
 from refjs.core.raft.encoding import decode_entry, encode_entry, encode_snapshot
 from refjs.core.raft.messages import Entry, EntryKind, Members, Peers, Snapshot

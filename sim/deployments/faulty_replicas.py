@@ -6,8 +6,6 @@ production code. A bug that is implemented as a hook can be enabled on a single 
 works in the compiled build.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final, final

@@ -1,7 +1,5 @@
 """Reads messages, counters and metadata directly from the servers' state, and records them in the history."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from hashlib import sha256
 from typing import Final

@@ -1,7 +1,5 @@
 """A simulated cluster of complete refjs servers, with replicated streams and clients that use the NATS protocol."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial

@@ -3,8 +3,6 @@
 The simulated cipher is not secure, but like the real cipher it detects a wrong key or wrong associated data.
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b, shake_128
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """The leaf node connections of one simulated server: those that it accepts, and the one that it keeps to a hub."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Final, final

@@ -1,7 +1,5 @@
 """Lets a fault strike between two turns of a long operation (docs/decisions/0030)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.broker.broker import Broker

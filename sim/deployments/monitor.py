@@ -1,7 +1,5 @@
 """Asks the servers for ``/healthz`` and ``/jsz`` throughout a run, as an orchestrator and a metrics exporter do."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, final
 

@@ -11,8 +11,6 @@ The behaviour of each nats-server release is taken from public bug reports, docu
 public sources describe only the symptom of a bug, the simulated cause is our own interpretation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum, unique

@@ -5,8 +5,6 @@ server that it believes is the leader. The leader replies with the value's log i
 stream sequence number.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial

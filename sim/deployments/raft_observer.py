@@ -6,8 +6,6 @@ log truncations, commits without a durable quorum, and disagreements between log
 not influence the simulation, except by signalling events that can trigger a planned fault.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final, Protocol, final
 from zlib import crc32

@@ -5,8 +5,6 @@ After a counterexample is replayed, the simulator's checkers examine the resulti
 only when a step of the plan says so, and the same message can be delivered any number of times.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import fields, replace

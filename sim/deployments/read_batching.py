@@ -1,7 +1,5 @@
 """Merges the events queued for a busy or paused server, just as a real server reads all available socket data."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from itertools import takewhile

@@ -4,8 +4,6 @@ The operating system receives data and resets connections even while the process
 does is therefore an event, which waits in the server's queue.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Final, final

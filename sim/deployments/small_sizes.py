@@ -4,8 +4,6 @@ With small sizes, index pages are evicted and reloaded, segments are created and
 incrementally. No size may change any behaviour that clients can see.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Final
 

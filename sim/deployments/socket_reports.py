@@ -1,7 +1,5 @@
 """Tells a simulated server about its write buffers, with the code that ``refjs serve`` uses."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Protocol, final

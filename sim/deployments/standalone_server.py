@@ -4,8 +4,6 @@ Every acknowledged write must survive a power failure at any point, even in the 
 docs/run-the-server/durability.md).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, assert_never, final
 

@@ -1,7 +1,5 @@
 """The NATS client of a user's SimPy process. It has the workbench's requests, and each one returns an event."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from random import Random
 from typing import Final, final

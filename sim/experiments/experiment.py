@@ -1,7 +1,5 @@
 """Defines ``Experiment``, which turns a description of servers, workloads and faults into a plan."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from typing import Any, Final, Self, final, get_args

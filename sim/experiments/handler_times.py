@@ -1,7 +1,5 @@
 """The distributions of the time that a built-in worker needs for a message."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from random import Random

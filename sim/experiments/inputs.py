@@ -1,7 +1,5 @@
 """Converts and checks the values that a user gives to an experiment."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from math import isfinite
 

@@ -1,7 +1,5 @@
 """Collects an experiment's sites, links and leaf nodes, and places its servers and clients."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Plays an experiment's plan in the scenario of ``refjs sim whatif``, together with the user's own programs."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Awaitable, Callable, Generator, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Records the publishes, deliveries and acks of a user's program in the history, by reading its connection."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final, Literal, final
 

@@ -5,8 +5,6 @@ region, or ``leader``. A site or a region stands for all its servers. The target
 workload's Raft group when the fault starts. If that group has no leader, the target is the first server that is up.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Defines ``Ambush``, a fault that is triggered by an event on a server instead of at a fixed time."""
 
-from __future__ import annotations
-
 from enum import StrEnum, unique
 from functools import partial
 from typing import Final, assert_never, final

@@ -1,7 +1,5 @@
 """Faults that make a server's clock jump or drift."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Annotated, final
 

@@ -1,7 +1,5 @@
 """Faults that make a server's disk full or slow, wipe it, or corrupt its files."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final, final
 

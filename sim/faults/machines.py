@@ -1,7 +1,5 @@
 """Faults that add new, empty servers to a running cluster and remove servers permanently."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, final
 

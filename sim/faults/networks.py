@@ -1,7 +1,5 @@
 """Faults that partition the network, stall or delay traffic, and drop or duplicate packets."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import final

@@ -1,7 +1,5 @@
 """Operator actions on a running cluster, such as leader step-downs, membership changes and stream moves."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """Faults that kill, pause, slow down, restart or reconfigure servers, or cut their power."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from typing import final

@@ -4,8 +4,6 @@ Faults may overlap. A server stays down or paused until the last fault that affe
 faults change the same setting, such as a clock's drift, the most recent fault takes effect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, unique

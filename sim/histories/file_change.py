@@ -1,7 +1,5 @@
 """Describes how a fault changed one file of a real server."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 import msgspec

@@ -6,8 +6,6 @@ so a history loaded from a file gets the same verdict as the original run. All t
 of the run.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from hashlib import sha256

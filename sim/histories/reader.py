@@ -5,8 +5,6 @@ a field that the record omits. If a misspelled field were ignored, the checkers 
 could report a false violation.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter

@@ -4,8 +4,6 @@ Most record types are optional. If a history lacks the records that a property n
 docs/study-failures/histories.md explains how to record a history from another system.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum, unique
 from typing import Final, Literal, final
 

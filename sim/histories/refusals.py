@@ -4,8 +4,6 @@ Every server receives a copy of an API request. The response of a server that ac
 client, so the servers report their responses here directly.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.errors import table

@@ -1,7 +1,5 @@
 """Converts a JetStream API request into a history record by parsing the request's subject and body."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Annotated, Final, final
 

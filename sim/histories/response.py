@@ -1,7 +1,5 @@
 """The fields that simulated clients read from API responses and publish acknowledgements."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 import msgspec

@@ -1,7 +1,5 @@
 """The records of the scenarios whose clients judge the servers themselves."""
 
-from __future__ import annotations
-
 from typing import final
 
 import msgspec

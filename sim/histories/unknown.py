@@ -1,7 +1,5 @@
 """The value of a time or a figure that a run has not revealed."""
 
-from __future__ import annotations
-
 from typing import Final, Self, final
 
 

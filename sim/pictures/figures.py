@@ -3,8 +3,6 @@
 The figure for a whole run is in the ``timeline`` module.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import cycle
 from typing import Final, Literal

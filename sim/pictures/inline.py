@@ -1,7 +1,5 @@
 """Shows the zoomable HTML report of a run as the output of a notebook cell."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from html import escape
 from typing import Final, final

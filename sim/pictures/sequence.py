@@ -1,7 +1,5 @@
 """Draws a few messages as a sequence diagram, with one lifeline for each client or server."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ An incident is a period in which at least one fault was continuously active. If 
 one screen, the description shows only the incidents in which clients waited longest.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from dataclasses import dataclass

@@ -11,8 +11,6 @@ The figure has three panels that share a time axis:
 Fault periods are shaded across all panels, and a vertical line marks the time at which all faults are healed.
 """
 
-from __future__ import annotations
-
 import warnings
 from pathlib import Path
 from typing import Final

@@ -5,8 +5,6 @@ creates, the action waits until that stream or consumer exists. A plan therefore
 first election takes.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum, unique
 from typing import Annotated, Final, final
 

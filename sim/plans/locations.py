@@ -1,7 +1,5 @@
 """Works out where a plan's clients and streams are, and which servers each client connects to."""
 
-from __future__ import annotations
-
 from typing import final
 
 from msgspec.structs import replace

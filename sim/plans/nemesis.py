@@ -1,7 +1,5 @@
 """The nemesis injects a plan's faults, and heals each fault when it expires or at ``heal_ms``."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import final
 

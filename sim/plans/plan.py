@@ -5,8 +5,6 @@ seed. Two runs of the same plan produce byte-identical histories. Times are whol
 run.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """Translates the scenario names in plans and histories that earlier versions have saved."""
 
-from __future__ import annotations
-
 from typing import Final
 
 _RENAMED_SCENARIOS: Final = {

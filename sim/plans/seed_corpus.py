@@ -4,8 +4,6 @@ The plans that add the most coverage come first. ``python -m tools.corpus`` rege
 start from the corpus, and the test suite runs its first plans.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Checks the sites and the leaf nodes of a plan."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

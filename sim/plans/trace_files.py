@@ -1,7 +1,5 @@
 """Copies the trace files that ``play`` actions name into those actions, so that a saved plan is self-contained."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The time that a simulated worker needs for each delivery. The worker and the analysis of its stalls both use it."""
 
-from __future__ import annotations
-
 from hashlib import blake2b
 from statistics import NormalDist
 from typing import Final

@@ -1,7 +1,5 @@
 """Tells the failures of real clusters apart by their conditions."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from sim import faults as f

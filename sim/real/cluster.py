@@ -1,7 +1,5 @@
 """A deployment of real server processes, on which the simulator's faults and clients act."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final, final
 

@@ -4,8 +4,6 @@ Only known tuning settings are copied. A production file therefore cannot make a
 connect to other clusters or write outside the run's folder, and none of its secrets is copied.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Mapping, Sequence

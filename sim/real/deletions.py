@@ -4,8 +4,6 @@ The checkers forget a stream's messages when its deletion is confirmed. A real s
 at all or wrongly. The checkers would then confuse two streams of the same name, or forget messages that still exist.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from sim.checkers.evidence import Evidence, Request, collect

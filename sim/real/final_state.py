@@ -3,8 +3,6 @@
 The routes are closed while the replicas are read, so that no server can answer in the place of another.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from functools import partial

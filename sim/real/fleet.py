@@ -1,7 +1,5 @@
 """The servers of one real run, with their configuration and the proxy between them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

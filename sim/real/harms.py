@@ -4,8 +4,6 @@ A harm breaks a guarantee that applications rely on with any JetStream server. S
 listed here describe stricter behaviour of refjs, such as exact delivery counts across a leader change.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from itertools import combinations

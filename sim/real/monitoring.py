@@ -1,7 +1,5 @@
 """Samples the monitoring endpoints of real servers, and records leadership changes and stream counters."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Final, final

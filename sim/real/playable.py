@@ -1,7 +1,5 @@
 """Reduces a plan to the steps that can be played against real processes without root privileges."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final, final
 

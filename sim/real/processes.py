@@ -1,7 +1,5 @@
 """Real server processes, with their commands, ports and store directories."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """Builds a bug report about a real run, which the maintainers of the server can use without knowing refjs."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Turns the route traffic of real servers into the events that trigger an ``ambush``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """Plays one plan against real server processes, and checks the history."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """Writes a Python script that plays a plan on real servers and looks for one harm, without refjs."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator, Mapping

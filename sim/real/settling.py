@@ -1,7 +1,5 @@
 """Decides whether a real cluster has recovered, so that a run can end early."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from sim.clients.info_responses import Placement

@@ -4,8 +4,6 @@ Times are nanoseconds since the start of the run, and -1 marks an event that nev
 as indexes into ``names``, ``kinds`` or ``texts``, so a page with 100,000 events takes only a few megabytes.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 import msgspec

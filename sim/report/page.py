@@ -1,7 +1,5 @@
 """Assembles the report's markup, stylesheet, scripts and data into one HTML file."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from gzip import compress
 from html import escape

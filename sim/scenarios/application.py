@@ -1,7 +1,5 @@
 """The scenario that runs a user's application, with faults that are timed to hit the application's own requests."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from functools import cache, partial

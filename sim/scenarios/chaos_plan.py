@@ -1,7 +1,5 @@
 """Generates the ``chaos`` plan: overlapping faults of many kinds, all of which the cluster must survive."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

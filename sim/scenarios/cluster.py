@@ -4,8 +4,6 @@ Each scenario injects random faults during the first minute. After the first min
 checkers verify the cluster's guarantees.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Final

@@ -4,8 +4,6 @@ Many bugs need two things at once, such as a crash while a purge is being commit
 directly after it has caught up from a snapshot.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

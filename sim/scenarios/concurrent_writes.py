@@ -1,7 +1,5 @@
 """A scenario with competing compare-and-set writers, pipelined publishes, atomic batches and an ordered consumer."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.types.rng import Rng

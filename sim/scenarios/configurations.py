@@ -5,8 +5,6 @@ replicas, snapshots and disks. The second copies streams of every retention poli
 ``fuzz`` with additional options. The last two use only options whose effects the checkers can predict.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import Final

@@ -1,7 +1,5 @@
 """Turns an exception that ends a simulated run into a history record that says what the server was doing."""
 
-from __future__ import annotations
-
 import ast
 import linecache
 from traceback import FrameSummary, extract_tb

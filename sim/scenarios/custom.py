@@ -4,8 +4,6 @@ Plans and campaign results store the whole ``FILE.py:NAME`` string, so that the 
 replay a run, shrink a plan or start a campaign worker.
 """
 
-from __future__ import annotations
-
 import inspect
 import re
 import sys

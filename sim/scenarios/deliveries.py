@@ -3,8 +3,6 @@
 No client of these scenarios fails by itself, so a message that never reaches a client was lost by a server (C4).
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

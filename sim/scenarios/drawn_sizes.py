@@ -1,7 +1,5 @@
 """Draws the sizes of a generated plan: those of its servers, and those of its payloads."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """The properties that built-in scenarios do not check, each with the reason. Every other checker runs everywhere."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

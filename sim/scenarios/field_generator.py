@@ -4,8 +4,6 @@ Most fields have a generator that is selected by field name. A field without its
 the field's type or keeps its default.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum

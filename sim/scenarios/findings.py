@@ -4,8 +4,6 @@ Each plan has only a few publishes and faults, so that it is easy to read. A pro
 makes the servers imitate the affected release.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Final, final
 

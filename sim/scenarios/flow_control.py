@@ -1,7 +1,5 @@
 """The scenario in which a link, a reader or a stream is slow, and the sockets and the servers' limits are small."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from sim.deployments.flow.deployment import SERVERS, FlowDeployment, flow_rules

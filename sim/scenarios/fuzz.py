@@ -1,7 +1,5 @@
 """Scenarios that generate the whole run from the seed, including the cluster size and the client workload."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping
 from typing import Final

@@ -9,8 +9,6 @@ refjs is *safe* from a bug if the plan that reproduces the bug passes on refjs. 
 occurs when the servers imitate the newest nats-server release.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, replace
 from functools import partial

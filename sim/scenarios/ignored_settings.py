@@ -4,8 +4,6 @@ Such a plan is not rejected, because generated plans use one setup for every clu
 working. The commands that run a plan file print a note instead.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from typing import Final, NamedTuple, final

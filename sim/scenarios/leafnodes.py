@@ -1,7 +1,5 @@
 """The scenario in which leaf nodes move between the servers of a hub cluster."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.types.rng import Rng

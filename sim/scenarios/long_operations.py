@@ -4,8 +4,6 @@ The turns are so short that a dozen messages make an operation long. No client r
 stop has interrupted can be finished only by the servers.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Scenarios with disk faults, clock faults, network delays and operator actions."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

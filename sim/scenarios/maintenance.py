@@ -3,8 +3,6 @@
 This module also generates the operator actions of fuzzed plans (``with_operator_actions``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

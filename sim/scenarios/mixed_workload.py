@@ -4,8 +4,6 @@ While the clients work, administrators purge and update streams, delete messages
 killed, lose power or are partitioned.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.types.rng import Rng

@@ -1,7 +1,5 @@
 """The scenario in which an operator changes and deletes accounts while servers are down or partitioned."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

@@ -6,8 +6,6 @@ server's own validation accepts the result. Every accepted combination can there
 for the stream's name in lower case.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Generates plans in which a minority of the servers fails for longer than the majority may take to recover."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

@@ -4,8 +4,6 @@ Generated plans use small limits and short timeouts, so a run hits the limits an
 to simulate.
 """
 
-from __future__ import annotations
-
 import itertools
 from contextlib import suppress
 from typing import Final, get_args

@@ -3,8 +3,6 @@
 Each run of a power failure scenario is short, so ten thousand runs take an hour or less.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

@@ -4,8 +4,6 @@ The checkers verify that the Raft group never loses or reorders acknowledged ent
 diverge.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from functools import partial
 from typing import Final

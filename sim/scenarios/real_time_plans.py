@@ -4,8 +4,6 @@ Every time of a plan is stretched. Streams and consumers get further settings fr
 suite, which reads the server's own field tables. A field that is added to the server is therefore drawn here too.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import asdict, replace

@@ -1,7 +1,5 @@
 """Looks up scenarios by name."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -4,8 +4,6 @@ Each stream has its own publisher and workers. While servers are killed and part
 limits stream is purged.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.types.rng import Rng

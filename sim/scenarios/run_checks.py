@@ -1,7 +1,5 @@
 """Checks a history against its plan, and allows data loss if no cluster could have survived the plan's faults."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Defines ``Scenario`` and executes one run: build the cluster, inject and heal faults, then check the history."""
 
-from __future__ import annotations
-
 import gc
 from bdb import BdbQuit
 from collections.abc import Callable, Iterator

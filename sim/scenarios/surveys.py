@@ -1,7 +1,5 @@
 """The ``surveys`` scenario, with bursts of publishes during handovers and a ``survey`` after the faults."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

@@ -15,8 +15,6 @@ help to elect a leader that lacks committed entries. The durability guarantee do
 on a single server. If a plan's faults go beyond the durability guarantee, any data loss is reported as *allowed loss*.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """Ends a run that uses CPU time without advancing simulated time, such as one with an endless loop in a server."""
 
-from __future__ import annotations
-
 import signal
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The scenario that runs the plans of ``refjs sim whatif`` and of experiments."""
 
-from __future__ import annotations
-
 from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.deployments.standalone_server import StandaloneServer
 from sim.histories.history import History

@@ -7,8 +7,6 @@ The workloads run eight times as fast as in their own scenarios, like the server
 atomic batches, or consumers with an ``inactive_threshold``. A change in the order of the draws changes every plan.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 from functools import partial

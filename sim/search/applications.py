@@ -1,7 +1,5 @@
 """Runs an application with many seeds, and shrinks the first failure. The command and the pytest marker share this."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import lru_cache, partial

@@ -10,8 +10,6 @@ disappear, the shrinker retries the smaller plan with a few other seeds. Message
 because a plan with minimal counts and durations rarely still fails when the seed changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Generator, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial

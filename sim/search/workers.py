@@ -1,7 +1,5 @@
 """The workers for simulated runs."""
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Adapts conformance traces for simulation by adding replicas and restarts, which must not change any response."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence

@@ -4,8 +4,6 @@
 converts the responses in which a refjs cluster follows a nats-server cluster.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection

@@ -1,7 +1,5 @@
 """Finds the earliest wrong response to a trace, and the time from which its responses depend on exact timing."""
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

@@ -4,8 +4,6 @@ A mirror gets into that state if it filters out or refuses a message that the or
 starts copying, it skips the removed sequences (STR-MIR-014). A restart or a new leader therefore changes its state.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

@@ -5,8 +5,6 @@ expected responses. The tests detect a regression by comparing the current respo
 ``python -m tools.recorded_answers`` regenerates the digests.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cache
 from hashlib import blake2b

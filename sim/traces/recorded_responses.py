@@ -5,8 +5,6 @@ this archive can supply the expected response. The archive is read only after a 
 ``python -m tools.recorded_answers`` keeps it current.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from functools import lru_cache

@@ -4,8 +4,6 @@ Each rule states a freedom that JetStream leaves to every server. A rule applies
 freedom. A difference that a correct server could avoid does not belong here.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from typing import Final

@@ -3,8 +3,6 @@
 Steps are numbered from 1, as in the whole trace, so a step keeps its number while the trace is shrunk.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The failures that ``refjs sim whatif`` asks about, and the plan that simulates each of them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial

@@ -1,7 +1,5 @@
 """Measures the impact of a failure from a history, which may come from a simulated or from a real cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import final
 

@@ -1,7 +1,5 @@
 """Reads the JSON that ``nats stream info --json`` and ``nats consumer info --json`` print."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from datetime import datetime

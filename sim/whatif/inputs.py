@@ -1,7 +1,5 @@
 """Combines the user's files into the settings of each stream, and records what was read, assumed and ignored."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Final

@@ -4,8 +4,6 @@ The file is only parsed, not validated, so it may refer to certificates and envi
 the server's machine.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Chooses the changes of settings to simulate, decides whether they helped, and explains the remaining figures."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import cycle, islice
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Answers every question about one stream: each failure with its own settings, and then with changed settings."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final, final

@@ -1,7 +1,5 @@
 """The settings that ``refjs sim whatif`` simulates, and the record of where each one came from."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Annotated, Final, Literal, final
 

@@ -1,7 +1,5 @@
 """Finds the zones and regions of the user's servers, from their tags or from ``--site``."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Turns the user's zones and regions into the sites of a plan."""
 
-from __future__ import annotations
-
 from itertools import combinations
 from random import Random
 from typing import Final

@@ -1,7 +1,5 @@
 """Condenses a report into a few lines: the worst case of each figure, and the changes that help."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Prints a what-if report for people."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from textwrap import wrap
 from typing import Final

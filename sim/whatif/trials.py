@@ -1,7 +1,5 @@
 """Runs one failure with many seeds, and summarises the runs as a median and a worst case."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import product

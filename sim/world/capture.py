@@ -4,8 +4,6 @@ Diagram data is kept separately from the history, so a history is identical whet
 checkers never read the captured diagram data. Simulation campaigns do not capture diagram data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field, replace
 from typing import final

@@ -1,7 +1,5 @@
 """Random choices that both plans and clients make."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from refjs.core.types.rng import Rng

@@ -5,8 +5,6 @@ decreases, just as in ``refjs serve``. After a clock is set back, the reported t
 underlying clock catches up.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.types.units import Nanos

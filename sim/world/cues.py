@@ -4,8 +4,6 @@ An fsync or a vote lasts only a few milliseconds, so a fault that is scheduled f
 one. Signalling a server event has no effect on the simulation unless a fault is waiting for that event.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import StrEnum, unique
 from typing import final

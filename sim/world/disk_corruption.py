@@ -4,8 +4,6 @@ Each corruption fault targets a category of files, such as all Raft logs, all vo
 file and the offset to corrupt are chosen at random.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Size estimates for Raft messages, used to simulate links with limited bandwidth."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.raft.messages import AppendEntries, InstallSnapshot, Message

@@ -1,7 +1,5 @@
 """Human-readable labels for network messages, used in diagrams of a run and in violations."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Final, assert_never, final

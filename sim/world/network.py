@@ -12,8 +12,6 @@ when a link is cut still arrives. A *clogged* link buffers all packets instead o
 the clog is removed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """The public name of a run's SimPy environment."""
 
-from __future__ import annotations
-
 import simpy
 
 from sim.world.world import World

@@ -3,8 +3,6 @@
 Signatures are hashes of the public key and the message. They are fast and need no library, but anyone can forge them.
 """
 
-from __future__ import annotations
-
 import json
 from hashlib import sha256, sha512
 from typing import Final, final

@@ -1,7 +1,5 @@
 """The ``release`` field of a plan's records, and constants for some of its values."""
 
-from __future__ import annotations
-
 from enum import StrEnum, unique
 
 import msgspec

@@ -3,8 +3,6 @@
 The replicated state machine is a plain list of values.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, assert_never, final

@@ -4,8 +4,6 @@ This implementation of the backup format (STR-SNAP-004) shares no code with the 
 encodings of the same data, the compressor picks one at random.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cache
 from typing import Final

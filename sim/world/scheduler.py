@@ -1,7 +1,5 @@
 """The timer and connection interfaces that clients use, both in simulation and with real time and sockets."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Protocol
 

@@ -5,8 +5,6 @@ docs/decisions/0007). A timer in the simulator cannot be cancelled. Each timer t
 count, and a timer that was set before the latest restart is ignored.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The server configuration settings that a fault plan or a trace can change."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import final
 

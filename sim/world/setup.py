@@ -1,7 +1,5 @@
 """The initial parameters of a run: the number of servers and the network between them."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from sys import intern
 from typing import Annotated, Final, final

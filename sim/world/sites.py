@@ -1,7 +1,5 @@
 """Zones, regions and edges: where the servers and clients of a run are, and the network that follows from that."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from itertools import permutations

@@ -1,7 +1,5 @@
 """One direction of a TCP connection whose kernels hold only so much, so that a slow reader slows down its writer."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from functools import partial

@@ -5,8 +5,6 @@ NumPy's unsigned integers wrap around exactly as the algorithm requires. This mo
 need no random numbers, such as listing the scenarios, do not import NumPy.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import numpy as np

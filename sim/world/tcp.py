@@ -5,8 +5,6 @@ clients receive no notification. Those clients detect the failure through their 
 when they send data to the restarted machine.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Protocol, final
 

@@ -8,8 +8,6 @@ A run is fully determined by its scenario and seed. Each subsystem has its own n
 consuming an extra random number in one subsystem does not affect any other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from hashlib import blake2b
 from typing import Final, final

@@ -1,7 +1,5 @@
 """The argument parsers of all commands."""
 
-from __future__ import annotations
-
 import argparse
 from importlib import import_module
 from typing import Final

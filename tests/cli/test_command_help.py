@@ -1,7 +1,5 @@
 """``refjs --help`` lists the commands that work in the installation."""
 
-from __future__ import annotations
-
 import re
 import sys
 import tomllib

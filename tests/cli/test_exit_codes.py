@@ -1,7 +1,5 @@
 """All commands that give a verdict share their exit codes, and the first word of the output agrees with the code."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

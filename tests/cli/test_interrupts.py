@@ -1,7 +1,5 @@
 """Every command that searches gives a verdict after Ctrl-C, and leaves no process behind."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Every command spells the shared concepts in the same way."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

@@ -3,8 +3,6 @@
 It is a test subject for checking that conformance reports are readable. ``MISTAKES`` lists its bugs.
 """
 
-from __future__ import annotations
-
 import json
 import socketserver
 import threading

@@ -1,7 +1,5 @@
 """Runs ``refjs`` with a fault that shows only in a cluster. The first argument names the fault."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable

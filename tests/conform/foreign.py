@@ -4,8 +4,6 @@
 applies changes to any ``Link``, including one in virtual time, and ``Proxy`` applies them to a TCP server.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import selectors

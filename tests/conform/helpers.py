@@ -1,7 +1,5 @@
 """Helpers shared by the tests of the conformance suite."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from copy import deepcopy
 from functools import cache

@@ -1,7 +1,5 @@
 """The tests of the conformance suite, for the checks of feature levels."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.conform import corpus

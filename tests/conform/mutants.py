@@ -4,8 +4,6 @@ A mutant inspects the incoming operations and the outgoing frames, and changes o
 exactly the vectors that must detect it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Lists the values that a vector expects, and spoils them."""
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Iterator
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Traces and cases can be converted to vectors that both refjs and nats-server pass."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """``refjs conform`` with bad input: odd text from a target, secrets on the command line, and huge numbers."""
 
-from __future__ import annotations
-
 import html
 import json
 import shlex

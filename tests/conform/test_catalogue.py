@@ -1,7 +1,5 @@
 """The rule catalogue can be parsed, and the coverage matrix shows correctly what covers each rule."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A hunt lists the changed lines that its candidate never ran, and does not pass if most did not."""
 
-from __future__ import annotations
-
 import difflib
 import json
 import shlex

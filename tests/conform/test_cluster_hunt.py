@@ -1,7 +1,5 @@
 """A hunt plays random traces on replicated streams, and finds the faults that show only in a cluster."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import subprocess

@@ -1,7 +1,5 @@
 """Two clusters of refjs agree on the traces that hunts have found, and a faulty cluster is reported."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import sys

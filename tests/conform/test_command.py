@@ -1,7 +1,5 @@
 """The command ``refjs conform``: what it prints, what it writes, and its exit codes."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

@@ -1,7 +1,5 @@
 """A difference that many traces show must not hide the other differences of those traces."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

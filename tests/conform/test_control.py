@@ -1,7 +1,5 @@
 """With a control, a finding is a repeated difference between two servers, and refjs only says which one is right."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Callable, Iterable, Mapping

@@ -1,7 +1,5 @@
 """``--control`` on real processes: a new bug fails a command, and a shared or fixed one does not."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import subprocess

@@ -1,7 +1,5 @@
 """The search on degraded clusters finds a planted fault, and the recorded differences still hold."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Container

@@ -1,7 +1,5 @@
 """Every trace can be rewritten for every environment, and the rewriting does what the environment says."""
 
-from __future__ import annotations
-
 from functools import cache
 from itertools import islice, pairwise
 from pathlib import Path

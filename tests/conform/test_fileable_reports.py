@@ -1,7 +1,5 @@
 """A maintainer can file a report as it is: it names the harm, gives the verdict, and reproduces without refjs."""
 
-from __future__ import annotations
-
 import ast
 import json
 import os

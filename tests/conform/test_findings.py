@@ -1,7 +1,5 @@
 """How failures become findings: their rules, IDs, severities and sentences, and what a baseline excuses."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path

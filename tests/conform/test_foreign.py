@@ -1,7 +1,5 @@
 """A correct server that only looks foreign passes, and one harmful change gives one finding with the right rule."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any, Final

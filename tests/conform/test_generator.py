@@ -1,7 +1,5 @@
 """The generator of random traces draws everything that the server accepts, and its traces can be replayed."""
 
-from __future__ import annotations
-
 import pkgutil
 import re
 from collections.abc import Iterator

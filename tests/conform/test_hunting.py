@@ -1,7 +1,5 @@
 """A hunt shrinks each difference, reports it once, and does not let it hide other differences."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from itertools import chain, count, islice
 

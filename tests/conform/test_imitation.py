@@ -1,7 +1,5 @@
 """Differences that no official client acts on fail a vector only in strict mode, and never hide a real failure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """The vectors run against refjs in process, in virtual time, and they check every value that they expect."""
 
-from __future__ import annotations
-
 import json
 from itertools import count
 from typing import Final, final

@@ -1,7 +1,5 @@
 """A signal at any moment ends the workers that convert test cases to vectors, and the program that started them."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

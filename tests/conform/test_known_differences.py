@@ -1,7 +1,5 @@
 """A known difference covers only its stored trace and its stored symptom."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Feature levels: how tests are assigned to them, how the oracle detects them, and the scorecard."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

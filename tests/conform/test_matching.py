@@ -1,7 +1,5 @@
 """Vector patterns: which values they match, what they save, and how they report a difference."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Reports about faulty servers name the real fault, its input and its severity."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Each injected bug fails exactly the vectors that cover it."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

@@ -1,7 +1,5 @@
 """Both nats-server and refjs pass the vectors over TCP."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from typing import Final

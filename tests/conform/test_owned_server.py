@@ -1,7 +1,5 @@
 """Servers that the conformance suite starts itself."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

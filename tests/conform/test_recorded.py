@@ -1,7 +1,5 @@
 """The recorded responses to the generated cases, which ``python -m tools.recorded_answers`` updates."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.conform.traces.stored import read_named_cases

@@ -1,7 +1,5 @@
 """How the suite chooses the release to check a server against, and what it knows about each release."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What the reports say, and what happens if the server or the oracle itself breaks."""
 
-from __future__ import annotations
-
 import ast
 import json
 import re

@@ -1,7 +1,5 @@
 """The server process that traces restart."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from pathlib import Path

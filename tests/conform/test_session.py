@@ -1,7 +1,5 @@
 """A vector's connection sorts incoming frames correctly, however the bytes are split."""
 
-from __future__ import annotations
-
 from itertools import count
 
 from refjs.conform.connections.session import Session, Subscription

@@ -1,7 +1,5 @@
 """The oracle with real set-ups: TLS, each kind of login, running clusters, adapters and failed cleanups."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

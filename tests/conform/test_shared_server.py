@@ -1,7 +1,5 @@
 """The suite leaves a user's server as it found it."""
 
-from __future__ import annotations
-
 import re
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """The named cases and the corpus are well formed, and the corpus can be renewed."""
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from pathlib import Path

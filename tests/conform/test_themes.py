@@ -1,7 +1,5 @@
 """A theme makes related features meet in one random trace."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """``refjs conform trace``: verdicts, exit codes, JSON fields and resumption, with a simulated server."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Ack floors that lie between the same two messages matching a consumer's filter are equivalent."""
 
-from __future__ import annotations
-
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.ack_floors import round_down_ack_floors
 from refjs.conform.traces.compare import Observations

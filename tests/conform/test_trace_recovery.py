@@ -1,7 +1,5 @@
 """The differential tests ignore known bugs of a restarted nats-server, and compare the rest of its responses."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.conform.language.matching import Json

@@ -1,7 +1,5 @@
 """Details that change whenever a server restarts do not count as differences between traces."""
 
-from __future__ import annotations
-
 from refjs.conform.connections.inprocess import EPOCH, BrokerLink
 from refjs.conform.traces.compare import compare_observations, normalize_recording
 from refjs.conform.traces.play import play

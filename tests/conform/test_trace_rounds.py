@@ -1,7 +1,5 @@
 """Slightly late timers and spurious messages of nats-server do not count as differences."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.conform.connections.inprocess import EPOCH, BrokerLink

@@ -1,7 +1,5 @@
 """Traces that configure their server: accounts, limits, encryption and an earlier program."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from pathlib import Path

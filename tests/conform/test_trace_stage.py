@@ -1,7 +1,5 @@
 """A stage plays every trace to its end, and removes the trace's streams even if the trace is stopped early."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.conform.connections.inprocess import EPOCH, BrokerLink

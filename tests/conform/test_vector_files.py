@@ -1,7 +1,5 @@
 """All built-in vector files fit the published schema, and an invalid file gets a clear error."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from pathlib import Path

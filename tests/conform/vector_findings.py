@@ -1,7 +1,5 @@
 """Groups the failures of a run of vectors, as the reports do."""
 
-from __future__ import annotations
-
 from refjs.conform.deviation import Deviation
 from refjs.conform.reports.failures import of_vectors
 from refjs.conform.reports.grouping import group_into_findings

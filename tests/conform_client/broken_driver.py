@@ -1,7 +1,5 @@
 """The driver of nats-py with one defect, which its argument names."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

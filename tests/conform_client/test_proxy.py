@@ -1,7 +1,5 @@
 """The fault proxy of the client suite releases its connections when it closes."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import suppress

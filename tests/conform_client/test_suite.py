@@ -1,7 +1,5 @@
 """A working library passes, each kind of defect fails, and the reports say how to repeat a finding."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import signal

@@ -1,7 +1,5 @@
 """Only the stalled operation's own error excuses it, and the reports show causes, times and what was not tested."""
 
-from __future__ import annotations
-
 import io
 import json
 from collections import Counter

@@ -1,7 +1,5 @@
 """A nats-py client on a test server, and a decorator for tests that are coroutines."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import json

@@ -1,7 +1,5 @@
 """A task that is cancelled while it starts or stops a test server leaves no port open."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from itertools import count

@@ -1,7 +1,5 @@
 """Every command that a test server suggests names that server and the account, whatever context is selected."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

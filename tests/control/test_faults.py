@@ -1,7 +1,5 @@
 """Fault rules for messages, and faults of whole servers."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

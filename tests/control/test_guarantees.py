@@ -1,7 +1,5 @@
 """A test server has the guarantees of refjs only on request. Each is reported when it was used, and can be off."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

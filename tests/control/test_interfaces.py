@@ -1,7 +1,5 @@
 """The interfaces of the control API: NATS, HTTP, the command line, the schemas and the fixtures."""
 
-from __future__ import annotations
-
 import inspect
 import json
 import os

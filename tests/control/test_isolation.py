@@ -1,7 +1,5 @@
 """Nothing that one connection or one test server does ends the process of the other test servers."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterator

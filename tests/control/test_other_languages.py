@@ -1,7 +1,5 @@
 """What test suites outside Python need: a clock that waits for handlers, fixed ports, accounts and expiry."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """The data of the web page keeps the rare problem in sight among hundreds of consumers."""
 
-from __future__ import annotations
-
 import asyncio
 
 import nats

@@ -1,7 +1,5 @@
 """A fault rule has the same effect in a test server, and in a ``FaultProxy`` in front of refjs or nats-server."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import time

@@ -1,7 +1,5 @@
 """Fresh test servers and their snapshots."""
 
-from __future__ import annotations
-
 import gc
 import socket
 import time

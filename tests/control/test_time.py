@@ -1,7 +1,5 @@
 """The test clock. ``tests/interop/test_test_server.py`` compares thirty more cases with nats-server."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from datetime import UTC, datetime, timedelta

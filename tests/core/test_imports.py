@@ -1,7 +1,5 @@
 """The core avoids constructs that are slow, or that fail only when compiled. ``make compiled`` repeats these tests."""
 
-from __future__ import annotations
-
 import ast
 from importlib import import_module
 from pathlib import Path

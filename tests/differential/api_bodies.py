@@ -1,7 +1,5 @@
 """Request bodies for the decoder of every endpoint, which nats-server rejects or surprisingly accepts."""
 
-from __future__ import annotations
-
 from typing import Final
 
 SYNTAX: Final[list[bytes]] = [

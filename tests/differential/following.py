@@ -1,7 +1,5 @@
 """A refjs process that emulates the installed nats-server, which is an older release if Go is not installed."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

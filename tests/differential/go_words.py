@@ -1,7 +1,5 @@
 """Normalizes JSON error messages, whose wording depends on the Go release that built nats-server."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Runs a fixed workload on a server with monitoring, and makes its pages comparable between servers."""
 
-from __future__ import annotations
-
 import json
 import re
 import socket

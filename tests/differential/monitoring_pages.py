@@ -1,7 +1,5 @@
 """The monitoring pages that are compared."""
 
-from __future__ import annotations
-
 PAGES = [
     "/varz",
     "/connz",

@@ -1,7 +1,5 @@
 """``refjs serve`` with the profile of the release in the first argument. The other arguments go to the server."""
 
-from __future__ import annotations
-
 import sys
 
 from refjs.core.types import profile

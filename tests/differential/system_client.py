@@ -1,7 +1,5 @@
 """A client that sends system requests and collects the messages published in the system account."""
 
-from __future__ import annotations
-
 import itertools
 import json
 from typing import Final

@@ -1,7 +1,5 @@
 """The requests of the system account that are compared, and their configuration."""
 
-from __future__ import annotations
-
 from typing import Final
 
 CONFIG: Final = """

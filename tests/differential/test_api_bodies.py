@@ -1,7 +1,5 @@
 """refjs rejects the same malformed request bodies as nats-server, with the same messages."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from typing import Final

@@ -1,7 +1,5 @@
 """One conversation with every endpoint: refjs returns the same bytes and the same counts as nats-server."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Final

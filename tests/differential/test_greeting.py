@@ -1,7 +1,5 @@
 """At startup, refjs logs the same lines about its configuration as nats-server (CFG-CLI-010)."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

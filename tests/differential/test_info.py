@@ -1,7 +1,5 @@
 """The first INFO and the INFO after CONNECT have the same fields and values as in nats-server."""
 
-from __future__ import annotations
-
 import json
 import socket
 from typing import Final

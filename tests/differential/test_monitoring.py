@@ -1,7 +1,5 @@
 """After the same workload, both servers show monitoring pages with the same fields, order and values."""
 
-from __future__ import annotations
-
 import json
 import re
 import socket

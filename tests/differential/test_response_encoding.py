@@ -1,7 +1,5 @@
 """Given the same state, refjs encodes an API response with the same bytes as nats-server."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64decode
 from collections.abc import Iterator

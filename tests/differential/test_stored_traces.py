@@ -3,8 +3,6 @@
 Environment: with ``REFJS_CASES`` set to N, every Nth case runs (default 41). With 1, all cases run.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """Requests and events of the system account are the same on both servers."""
 
-from __future__ import annotations
-
 import json
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """TLS for clients: the same configuration and client give the same outcome and log lines as on nats-server."""
 
-from __future__ import annotations
-
 import json
 import re
 import socket

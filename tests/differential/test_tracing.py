@@ -1,7 +1,5 @@
 """Message tracing: both servers report the same path and the same receivers for a message (PRO-TRC-001)."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -4,8 +4,6 @@ The comparison omits the fields of INFO, the date of an error, and the close fra
 nats-server writes that frame depends on the timing of its threads.
 """
 
-from __future__ import annotations
-
 import re
 import socket
 import struct

@@ -1,7 +1,5 @@
 """For the same raw bytes, refjs and nats-server return the same bytes and close the same connections."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

@@ -3,8 +3,6 @@
 The lines have no expected outcomes, because the behaviour of nats-server is the reference.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

@@ -1,7 +1,5 @@
 """Each scenario runs on refjs and on nats-server, and neither the scenario nor the client knows which is in use."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Iterator

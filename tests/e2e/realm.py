@@ -1,7 +1,5 @@
 """An operator with its accounts and users, for real servers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from refjs.testing.identities import (

@@ -1,7 +1,5 @@
 """The cross-account example in the guide to mirrors and sources works."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """JetStream advisories and metrics are identical on both servers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

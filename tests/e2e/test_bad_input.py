@@ -1,7 +1,5 @@
 """Bad input from a client affects only that client's connection."""
 
-from __future__ import annotations
-
 import socket
 import struct
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Configuration files have the same effect on a client on both servers (CFG-TOP)."""
 
-from __future__ import annotations
-
 import json
 import signal
 import socket

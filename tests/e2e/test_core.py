@@ -1,7 +1,5 @@
 """Core NATS, as the official Python client sees it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

@@ -1,7 +1,5 @@
 """``refjs demo`` fits on a screen, and counts the bugs that it finds in nats-server as a success."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

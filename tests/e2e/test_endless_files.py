@@ -1,7 +1,5 @@
 """Every command refuses an endless input file in one sentence, and reads a pipe."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A restarted server process serves no message that expired while it was down."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

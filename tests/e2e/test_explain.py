@@ -1,7 +1,5 @@
 """``refjs explain`` on nats-server: healthy applications, outages and a large account."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import statistics

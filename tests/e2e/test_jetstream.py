@@ -1,7 +1,5 @@
 """JetStream, as the official Python client sees it."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The key-value store that the official Python client builds on a stream."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """Test servers have room for many connections under the default limit on open files of macOS."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Consumers of every kind on one stream at the same time, as the official Python client sees them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Real servers keep serving clients while messages circulate between their streams."""
 
-from __future__ import annotations
-
 import json
 import time
 from contextlib import closing

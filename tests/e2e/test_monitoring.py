@@ -1,7 +1,5 @@
 """Monitoring of a server process: over TLS, below a base path, and a reload by request."""
 
-from __future__ import annotations
-
 import json
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """The checks that imitate a bare machine hide the optional tools, and the test run says which tools are missing."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The object store that the official Python client builds on a stream."""
 
-from __future__ import annotations
-
 import base64
 import json
 

@@ -1,7 +1,5 @@
 """A server that runs out of file descriptors keeps serving its clients and storing data, and accepts others later."""
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

@@ -1,7 +1,5 @@
 """Operator mode and auth callout as the official client sees them, on both refjs and nats-server."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

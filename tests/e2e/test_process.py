@@ -1,7 +1,5 @@
 """The server process as test harnesses use it: log lines, files and signals (docs/spec/config-cli.md)."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The checker of the README's commands runs them as a reader would, and detects the failures a reader would see."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

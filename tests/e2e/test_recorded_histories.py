@@ -1,7 +1,5 @@
 """Real clusters under SIGKILL, recorded by the simulator's clients and checked by its checkers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable

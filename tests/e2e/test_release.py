@@ -1,7 +1,5 @@
 """``refjs serve`` keeps its guarantees, and gives them up with ``--release``."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

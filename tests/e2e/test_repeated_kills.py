@@ -1,7 +1,5 @@
 """A server that is killed repeatedly at random moments keeps everything that it has acknowledged."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

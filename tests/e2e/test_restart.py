@@ -1,7 +1,5 @@
 """Acknowledged data survives a restart, however the server stopped."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from pathlib import Path

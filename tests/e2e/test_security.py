@@ -1,7 +1,5 @@
 """A server that reads a security configuration from a file behaves like the core with the equivalent options."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.differential.accounts import guide_cases, login_cases, security_cases

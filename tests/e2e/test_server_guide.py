@@ -1,7 +1,5 @@
 """The configuration file of docs/run-the-server/README.md, unchanged except for its ports, and its clients."""
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import re

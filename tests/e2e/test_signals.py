@@ -1,7 +1,5 @@
 """``--signal``: which signal is sent to which process, and the errors if it cannot be sent (CFG-CLI-009)."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

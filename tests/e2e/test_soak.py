@@ -1,7 +1,5 @@
 """Soak tests with many connections and subscriptions, and misbehaving clients (``python -m benchmarks.soak``)."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

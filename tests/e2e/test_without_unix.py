@@ -1,7 +1,5 @@
 """Without Unix signals, ``fcntl`` and POSIX files, as on Windows, each command works or refuses in one sentence."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The fixture that gives each test a recorded server."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.explain.scene import Scene

@@ -1,7 +1,5 @@
 """Examines a scene's server from outside, as ``refjs explain`` does, but in virtual time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

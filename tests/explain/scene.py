@@ -1,7 +1,5 @@
 """A recorded server in virtual time, with the few client actions that the tests of explanations need."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

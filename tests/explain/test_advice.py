@@ -1,7 +1,5 @@
 """An explanation states only what the facts support, and its advice fits the stream's and the consumer's settings."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.types.units import SECOND

@@ -1,7 +1,5 @@
 """``refjs explain`` finds causes through the API, agrees with the test server's record, and changes nothing."""
 
-from __future__ import annotations
-
 import json
 import random
 import re

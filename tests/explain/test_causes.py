@@ -1,7 +1,5 @@
 """``explain`` reports each known cause in the situation that produces it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path

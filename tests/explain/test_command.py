@@ -1,7 +1,5 @@
 """``refjs explain`` finds its server as the ``nats`` command does, and reports failures with the exit code 3."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

@@ -1,7 +1,5 @@
 """``refjs explain`` follows effects to their cause, judges rates from two samples, and says what it does not know."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

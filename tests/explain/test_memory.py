@@ -1,7 +1,5 @@
 """The page and ``--watch`` remember what they have seen, and a problem stays until it has recovered."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import time

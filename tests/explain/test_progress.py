@@ -1,7 +1,5 @@
 """An examination says "OK" only if each consumer, mirror and source with waiting messages has advanced."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -3,8 +3,6 @@
 Each docstring names the report. A name without an owner is a repository of nats-io on GitHub.
 """
 
-from __future__ import annotations
-
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.explain_rules import Question, Recorder, explain
 from tests.explain.scene import Scene

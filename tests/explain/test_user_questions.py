@@ -1,7 +1,5 @@
 """Questions about key-value buckets, sources, transforms, replies, accounts and injected faults."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The data behind the web page, and the limits that make ``refjs explain --web`` safe on a production server."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """``python -m tests.growth``: judge a sample of the cases of growth. Exit with 1 if something has grown."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 

@@ -6,8 +6,6 @@ see the work inside one call of a built-in function, such as a copy of a list, u
 ``_TABLE_ENTRY`` bytes per item.
 """
 
-from __future__ import annotations
-
 import multiprocessing
 import random
 import re

@@ -3,8 +3,6 @@
 Each operation requires its own success, so that a refusal cannot pass for cheap work.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import dataclass

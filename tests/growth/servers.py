@@ -1,7 +1,5 @@
 """One or three servers in virtual time, whose turns are measured without a clock."""
 
-from __future__ import annotations
-
 import sys
 import tracemalloc
 from collections import Counter

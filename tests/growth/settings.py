@@ -1,7 +1,5 @@
 """The settings of a server that add work to its ordinary operations."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Final

@@ -4,8 +4,6 @@ Every state has the stream ``S`` with the consumers ``EACH`` and ``ALL``, which 
 first message is on ``s.first.x``, and its last one is on ``s.last.x``.
 """
 
-from __future__ import annotations
-
 import json
 import random
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """No turn grows with the state. ``python -m tests.growth`` draws from all cases, and these tests judge a few."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

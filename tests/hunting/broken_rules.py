@@ -1,7 +1,5 @@
 """The patches of ``broken_rules.yaml``: one hundred builds of refjs that each break one rule of JetStream."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

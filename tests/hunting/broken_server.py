@@ -3,8 +3,6 @@
 The first argument is a list of broken rules by number, or a file of pickled mutants that ``conformance`` has written.
 """
 
-from __future__ import annotations
-
 import pickle
 import sys
 from pathlib import Path

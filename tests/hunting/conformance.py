@@ -5,8 +5,6 @@ That takes a few CPU seconds and shows which traces can kill a mutant.  ``--sock
 hunt`` finds the mutant in a real server.
 """
 
-from __future__ import annotations
-
 import pickle
 import shlex
 import sys

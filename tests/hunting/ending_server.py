@@ -3,8 +3,6 @@
 If it is given a store directory, it refuses to start on that directory after a crash.
 """
 
-from __future__ import annotations
-
 import os
 import socketserver
 import sys

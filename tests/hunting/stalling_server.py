@@ -3,8 +3,6 @@
 It then still sends INFO and responds to PING, like a server whose API workers have deadlocked.
 """
 
-from __future__ import annotations
-
 import socketserver
 import sys
 import threading

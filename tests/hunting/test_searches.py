@@ -1,7 +1,5 @@
 """A search over sockets finds the one rule that a server breaks, and finds nothing on a correct server."""
 
-from __future__ import annotations
-
 import sys
 import time
 from itertools import islice

@@ -1,7 +1,5 @@
 """The searches of a hunt do not spend their time on a bug that one of them knows or is examining."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import threading

@@ -1,7 +1,5 @@
 """A server whose JetStream API has stalled is reported as hung, and does not make every later trace differ."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import closing
 from typing import Final

@@ -1,7 +1,5 @@
 """The scenarios that each client program runs, with their server configurations and credentials."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, final

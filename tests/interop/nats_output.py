@@ -1,7 +1,5 @@
 """Runs the ``nats`` command, and removes what varies from its output."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

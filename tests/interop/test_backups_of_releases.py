@@ -3,8 +3,6 @@
 ``BACKUP_SEED=7 BACKUP_TRACES=200 pytest -m interop tests/interop/test_backups_of_releases.py`` tries other streams.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A page in a headless browser gets the same results from both servers over WebSocket."""
 
-from __future__ import annotations
-
 import re
 import socket
 from pathlib import Path

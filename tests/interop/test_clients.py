@@ -1,7 +1,5 @@
 """Each official client runs each scenario on both servers, and its output must be the same line for line."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

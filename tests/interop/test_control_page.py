@@ -1,7 +1,5 @@
 """The web page of both kinds of server, used in a headless Chromium. The screenshots are in ``build/interop``."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -1,7 +1,5 @@
 """The examples in Go, JavaScript and Java: the tests that use ``testkits``, and the five mistakes under ``--exec``."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

@@ -1,7 +1,5 @@
 """``refjs explain`` connects wherever the ``nats`` command does, and its commands reach only the examined server."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

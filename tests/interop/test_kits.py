@@ -1,7 +1,5 @@
 """Each test kit installs into an empty project as the guide says, and runs under that language's test frameworks."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

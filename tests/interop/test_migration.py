@@ -1,7 +1,5 @@
 """The steps of docs/run-the-server/migrate.md move an account between nats-server and refjs, in both directions."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """The ``nats`` command shows an operator the same for a cluster of refjs as for a cluster of nats-server."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterator

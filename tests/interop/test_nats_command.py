@@ -1,7 +1,5 @@
 """The ``nats`` command prints the same for both servers, in the commands of operators and of developers."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The unit test in docs/test-an-implementation/oracle.md, in which JavaScript code is checked against the oracle."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

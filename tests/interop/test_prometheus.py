@@ -1,7 +1,5 @@
 """The Prometheus exporter gets the same metrics from refjs as from nats-server."""
 
-from __future__ import annotations
-
 import re
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """nats-surveyor exports the same metrics for a cluster of refjs as for a cluster of nats-server."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import urllib.request

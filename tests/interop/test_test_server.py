@@ -4,8 +4,6 @@ The same cases run on nats-server in real time, with scaled durations. To repeat
 ``python -m tests.interop.test_test_server ROUNDS [sequential]``.
 """
 
-from __future__ import annotations
-
 import json
 import statistics
 import subprocess

@@ -3,8 +3,6 @@
 docs/test-an-implementation/vectors.md therefore suffices to write a runner.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 from itertools import islice

@@ -1,7 +1,5 @@
 """The model checker's counterexamples become plans that show the same violation in the simulator."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The command explores each scope with the model that the scope belongs to."""
 
-from __future__ import annotations
-
 import json
 import re
 

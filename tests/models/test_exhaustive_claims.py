@@ -1,7 +1,5 @@
 """The catalogue says "exhaustively" only of properties that an exploration checks."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The explorer visits every state once and finds the shortest path to a violation."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import final
 

@@ -1,7 +1,5 @@
 """Any two quorums of successive memberships of a group share a server."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.models.explorer import explore

@@ -1,7 +1,5 @@
 """A stream changes its servers safely in every state of small scopes, and each broken rule is detected."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.models.explorer import explore

@@ -1,7 +1,5 @@
 """The engine of the proofs visits exactly the paths that integers allow."""
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Callable
 from itertools import product

@@ -1,7 +1,5 @@
 """The theorems hold, none is vacuous, and a failed proof becomes a vector."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Model checking of the production planner for pull requests in small scopes, and of mutants that it must detect."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.models.all_scopes import run_exploration

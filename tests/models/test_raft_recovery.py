@@ -1,7 +1,5 @@
 """A Raft group recovers from all faults of a small scope, and bugs that prevent recovery are detected."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

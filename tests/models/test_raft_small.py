@@ -1,7 +1,5 @@
 """Model checking of the production Raft code in small scopes, and of mutants that it must detect."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

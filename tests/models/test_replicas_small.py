@@ -1,7 +1,5 @@
 """Model checking of a replicated stream and its consumer in small scopes, and of faulty leaders that it must detect."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.models.explorer import explore

@@ -1,7 +1,5 @@
 """An interrupted exploration resumes where it stopped and reaches the same result."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The Raft specification accepts the behaviour of simulated groups, and rejects injected bugs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

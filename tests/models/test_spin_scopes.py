@@ -1,7 +1,5 @@
 """SPIN explores the specification completely, reaches the states that its assertions cover, and rejects its mutants."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Uses SPIN to check that the specification allows the history of a simulated Raft group."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path

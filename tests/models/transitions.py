@@ -5,8 +5,6 @@ Each output line starts with a transition name from ``models/promela/replay.pml`
 log indexes. Translating steps into Promela transitions does not affect the simulation or its history.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final, NamedTuple, final
 

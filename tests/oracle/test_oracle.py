@@ -1,7 +1,5 @@
 """The oracle for programs in other languages: one JSON line in, one line out, and a clock that moves on request."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal

@@ -1,7 +1,5 @@
 """The guide "How JetStream works" and ``refjs.reference`` name things that exist, and their examples are correct."""
 
-from __future__ import annotations
-
 import doctest
 import pkgutil
 import re

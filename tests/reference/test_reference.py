@@ -1,7 +1,5 @@
 """A whole server, driven through the JetStream API by generated traces, behaves like ``refjs.reference``."""
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Random operator actions give the same results on a cluster of cores as on the reference's ``Cluster``."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from random import Random
 from typing import Final

@@ -1,7 +1,5 @@
 """The reference reads subject transforms, cron expressions, durations and timestamps as the core does."""
 
-from __future__ import annotations
-
 from datetime import UTC
 
 import pytest

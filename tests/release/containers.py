@@ -1,7 +1,5 @@
 """Builds the Dockerfile with Buildah, and runs the image in Linux namespaces. Neither step needs a daemon."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

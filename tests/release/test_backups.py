@@ -1,7 +1,5 @@
 """Backups move between each released version of refjs and this one."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The image of the Dockerfile. ``REFJS_CORE=compiled`` tests the default build, which takes several minutes longer."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Starts ``make search``, and keeps an interrupt or an error from looking like a failed trace."""
 
-from __future__ import annotations
-
 import sys
 
 from refjs.support.exit_codes import Exit

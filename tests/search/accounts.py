@@ -1,7 +1,5 @@
 """The judge ``accounts``: plays the lives of accounts on refjs and on nats-server, in every set-up."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

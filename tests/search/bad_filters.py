@@ -1,7 +1,5 @@
 """A trace that creates consumers with invalid filters."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 from refjs.conform.language.matching import Json

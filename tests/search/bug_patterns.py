@@ -1,7 +1,5 @@
 """Describes bugs of nats-server by patterns, so that ``bug_yield`` can recognise a bug in any generated trace."""
 
-from __future__ import annotations
-
 import re
 from functools import cache
 from pathlib import Path

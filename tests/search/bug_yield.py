@@ -7,8 +7,6 @@ bug's vectors. A crash only has to match.
 With ``--control 2.12.8``, the hunt compares the two releases, and only the bugs that the control has fixed count.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import pickle

@@ -13,8 +13,6 @@ exit codes:
   130  the search was interrupted, and has printed what it had found
 """
 
-from __future__ import annotations
-
 import argparse
 import secrets
 from collections.abc import Iterable, Iterator

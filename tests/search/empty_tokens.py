@@ -1,7 +1,5 @@
 """Traces of a stream whose subjects have empty tokens."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.conform.traces.builder import TraceBuilder

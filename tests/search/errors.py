@@ -1,7 +1,5 @@
 """Describes an error of ``make search``. This module imports no part of refjs, so it loads if refjs is broken."""
 
-from __future__ import annotations
-
 import traceback
 from pathlib import Path
 

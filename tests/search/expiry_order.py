@@ -1,7 +1,5 @@
 """Traces in which several messages expire in one check."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.conform.language.matching import Json

@@ -1,7 +1,5 @@
 """Traces of a filtered consumer that has delivered nothing."""
 
-from __future__ import annotations
-
 from itertools import product
 from typing import Final
 

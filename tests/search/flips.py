@@ -4,8 +4,6 @@ The promise is in docs/run-the-server/durability.md, and ``replay`` judges its s
 from the same store without the damage.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from random import Random

@@ -1,7 +1,5 @@
 """Traces of messages that have two faults in their headers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import combinations
 from typing import Final

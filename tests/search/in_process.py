@@ -1,7 +1,5 @@
 """Gives new traces to a judge that runs in this process, and shrinks and saves each kind of failure."""
 
-from __future__ import annotations
-
 import traceback
 from contextlib import suppress
 from functools import partial

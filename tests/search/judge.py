@@ -1,7 +1,5 @@
 """Defines what a judge that runs in this process offers to ``make search``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Traces in which a ``no_wait`` request arrives behind other pull requests."""
 
-from __future__ import annotations
-
 from itertools import product
 from typing import Final
 

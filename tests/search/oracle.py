@@ -1,7 +1,5 @@
 """Lets nats-server judge new traces, by running ``refjs conform hunt --random-only``."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import subprocess

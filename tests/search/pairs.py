@@ -1,7 +1,5 @@
 """Counts which pairs of features have occurred in one trace."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from itertools import combinations
 from typing import Final, final

@@ -4,8 +4,6 @@ The judge skips a step that cannot change what the reference models, and stops a
 no rule for. If the core refuses such a step, the judge only checks that nothing has changed, and continues.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence

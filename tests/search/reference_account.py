@@ -3,8 +3,6 @@
 This module does not depend on the server under test. The caller supplies the messages and the time.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace

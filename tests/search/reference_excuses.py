@@ -4,8 +4,6 @@ Each line of ``reference_excuses.jsonl`` is one shrunk trace with its exact symp
 matches, so an excuse cannot cover a wrong rule of the reference.
 """
 
-from __future__ import annotations
-
 import re
 from functools import cache
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Adds a server's timer slack to the reference's stream, which removes each message exactly when it expires."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.reference import MILLISECOND, ApiError, JetStream, PubAck, Server, Stream, StreamConfig

@@ -3,8 +3,6 @@
 The names and types of the supported fields come from those dataclasses, so a new field needs no change here.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

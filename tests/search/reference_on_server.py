@@ -5,8 +5,6 @@ reference's timers, and gives the server time to reach the expected state. A dif
 its shrunk trace is not one of ``reference_excuses.jsonl``.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 import time

@@ -1,7 +1,5 @@
 """Plays a trace on a server one step at a time, and inspects the server between the steps."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from typing import Any, Final

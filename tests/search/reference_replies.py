@@ -3,8 +3,6 @@
 A message becomes the fields of its JSON payload, together with ``$status``, ``$headers`` and ``$payload``.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from base64 import b64encode

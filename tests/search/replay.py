@@ -5,8 +5,6 @@ mirrors, sources, consumers and timers, and copies the disk after each write. It
 one in each restart.
 """
 
-from __future__ import annotations
-
 import re
 from itertools import pairwise
 from random import Random

@@ -1,7 +1,5 @@
 """Traces in which a message ends a schedule."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import product
 from typing import Final

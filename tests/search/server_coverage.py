@@ -4,8 +4,6 @@
 server that a trace kills writes no counters, so the result is a lower bound.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

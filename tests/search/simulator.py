@@ -1,7 +1,5 @@
 """Judges a trace in the simulator, which adds replicas and faults and compares the result with a standalone core."""
 
-from __future__ import annotations
-
 import re
 from itertools import groupby
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """Traces of rollups in which no consumer is interested."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import product
 from typing import Final

@@ -1,7 +1,5 @@
 """Traces that update only the start options of a source."""
 
-from __future__ import annotations
-
 from itertools import permutations, product
 from typing import Final
 

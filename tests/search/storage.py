@@ -1,7 +1,5 @@
 """Judges a trace with the storage model, which adds power failures and lost, full, unreadable or damaged disks."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.conform.generator import clients, publishes, streams

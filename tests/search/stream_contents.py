@@ -1,7 +1,5 @@
 """Reads what a replica holds, in a form that the judges of damaged stores can compare."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from refjs.core.replica.replica import Replica

@@ -1,7 +1,5 @@
 """The core, the reference and nats-server agree on the error for an increment of a broken counter."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """The exit code of ``make search`` tells a pass, a failed trace, an incomplete search and an interrupt apart."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -3,8 +3,6 @@
 Random traces rarely search such a stream by pattern, so these tests generate every kind of search.
 """
 
-from __future__ import annotations
-
 from itertools import product
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The loop and the shrinker that every search shares."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from random import Random

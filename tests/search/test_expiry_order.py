@@ -3,8 +3,6 @@
 Random traces rarely expire such a group, so these tests generate the groups directly.
 """
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

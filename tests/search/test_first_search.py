@@ -3,8 +3,6 @@
 Random traces rarely end that search with a byte limit, so these tests generate every event that starts the search.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.search.first_search import TRACES

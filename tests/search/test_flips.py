@@ -1,7 +1,5 @@
 """One flipped bit in a cleanly stopped store loses at most one message, and changes nothing else."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The shrunk traces in ``found`` once failed under the storage model's faults."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

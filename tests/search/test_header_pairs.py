@@ -3,8 +3,6 @@
 A random message rarely has two faults, so these tests generate every pair.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.search.header_pairs import WAYS, generate_header_pairs

@@ -1,7 +1,5 @@
 """nats-server 2.15.4 shows each known difference on its stored trace, with the stored symptom."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 from typing import Final

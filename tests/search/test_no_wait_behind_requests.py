@@ -3,8 +3,6 @@
 Random traces rarely combine several waiting requests with unusual batch sizes, so these tests generate every pair.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.search.no_wait_behind_requests import BATCH_PAIRS, pull_behind_requests

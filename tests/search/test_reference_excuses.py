@@ -1,7 +1,5 @@
 """An excuse covers only its stored trace and its exact symptom."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The reference judge reports differences, stops where the reference has no rule, and skips what has no effect."""
 
-from __future__ import annotations
-
 from itertools import product
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 These cases try unusual values systematically, so they reach rules that random traces rarely do.
 """
 
-from __future__ import annotations
-
 from itertools import islice
 from typing import Final
 

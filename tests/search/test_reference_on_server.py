@@ -1,7 +1,5 @@
 """nats-server behaves like ``refjs.reference``, and the judge that compares them can fail."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Damage after the last checkpoint of a standalone stream costs no more than the manual promises."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

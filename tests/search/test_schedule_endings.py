@@ -3,8 +3,6 @@
 Random traces rarely combine the settings that this needs, so these tests generate the combinations directly.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.conform.traces.trace import Trace

@@ -1,7 +1,5 @@
 """The search shrinks and saves each kind of failure once, and reports the features that never met."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The simulator's judge accepts the traces that it once failed."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

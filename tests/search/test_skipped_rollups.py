@@ -3,8 +3,6 @@
 An interest stream rarely holds messages on a subject without interest, so these tests generate such streams directly.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from sim.plans.actions import Ending

@@ -3,8 +3,6 @@
 Random traces rarely send a second request to such a consumer, so these tests generate the pairs of requests.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import product
 from typing import Final

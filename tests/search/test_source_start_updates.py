@@ -3,8 +3,6 @@
 Random traces rarely do that before the source has copied a message, so these tests generate every pair of options.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.search.reference import JUDGE

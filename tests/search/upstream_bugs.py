@@ -5,8 +5,6 @@ The exit code is 1 if the server shows a bug. ``--crash`` also restores backups 
 To see the bugs that need a restart, kill the server, start it again, and run the script with ``--restarted``.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import socket

@@ -1,7 +1,5 @@
 """The grammar of configuration files: no input crashes the parser, and values round-trip."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """refjs installed under the name nats-server, as test harnesses find, start and stop it."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """``refjs serve`` has the same command line as nats-server."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

@@ -1,7 +1,5 @@
 """Nothing is open by default: which host each listener gets, and who can read the monitoring pages."""
 
-from __future__ import annotations
-
 import itertools
 import os
 from collections.abc import Iterator

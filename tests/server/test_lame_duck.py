@@ -1,7 +1,5 @@
 """Lame duck mode: which clients are notified, when they are closed, and the refusal of new connections."""
 
-from __future__ import annotations
-
 import json
 import socket
 import time

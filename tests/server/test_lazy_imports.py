@@ -1,7 +1,5 @@
 """Lazy imports: the server loads only the modules that it uses."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """Leaf node remotes: the rotation of hub URLs, and the credentials sent to a hub."""
 
-from __future__ import annotations
-
 import json
 import time
 from pathlib import Path

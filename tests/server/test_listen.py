@@ -1,7 +1,5 @@
 """Listening sockets, and nats-server's error messages for a failed listen."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

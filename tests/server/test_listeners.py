@@ -1,7 +1,5 @@
 """Client listeners: their addresses, how INFO and the ports file report them, and their shutdown."""
 
-from __future__ import annotations
-
 import json
 import socket
 

@@ -3,8 +3,6 @@
 The quoted forms are those that nats-server 2.15.3 writes for the same input.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import socket

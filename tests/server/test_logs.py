@@ -1,7 +1,5 @@
 """The log has nats-server's format."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The HTTP monitoring listener: routing, request counts and connection handling."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The files of a stream can be written and found again, whatever the stream's name."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The event loop that drives a broker: it turns input into events, performs the effects, and does nothing else."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import threading

@@ -1,7 +1,5 @@
 """Operator mode in the server: conflicting configurations, JWT directories, keys and time zones."""
 
-from __future__ import annotations
-
 import os
 import time
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Password checks do not block other work that runs in threads."""
 
-from __future__ import annotations
-
 import asyncio
 
 import bcrypt

@@ -1,7 +1,5 @@
 """Which incoming route connections are accepted as reachable servers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """The meaning of configuration files: settings become options, and no file crashes the reader."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from dataclasses import replace

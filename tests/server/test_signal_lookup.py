@@ -1,7 +1,5 @@
 """``--signal`` without a process ID finds the server on a system without ``/proc``, such as macOS."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Slow consumers: when they are disconnected, what is logged, and how they affect other clients."""
 
-from __future__ import annotations
-
 import socket
 import time
 import tracemalloc

@@ -1,7 +1,5 @@
 """Server startup: the order in which ports open, and the effect of signals during startup."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import signal

@@ -1,7 +1,5 @@
 """The first INFO of a clustered server, and the order of the steps of a shutdown."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """TLS for clients: when the handshake happens, which clients pass it, and how failures are reported."""
 
-from __future__ import annotations
-
 import json
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """The protocol trace has the same format as nats-server's."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

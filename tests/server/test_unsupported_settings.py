@@ -1,7 +1,5 @@
 """A setting that refjs cannot honour stops the server, unless ignoring it is harmless."""
 
-from __future__ import annotations
-
 import signal
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """URLs of other servers are parsed as Go parses them."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

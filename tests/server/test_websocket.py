@@ -1,7 +1,5 @@
 """NATS over WebSocket, as browser clients use it: with TLS, compression, fragments and cookies."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import ssl

@@ -1,7 +1,5 @@
 """Checks what a WebSocket client is told."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -4,8 +4,6 @@ Two processes that print the same lines had the same runs, whatever their hash s
 chaos on Raft alone, five times as dense as in the scenario, so that a thousand seeds fit into a test.
 """
 
-from __future__ import annotations
-
 import sys
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Small hand-built histories for tests of the checkers."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Runs Raft alone in the simulator."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

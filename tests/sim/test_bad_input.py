@@ -1,7 +1,5 @@
 """Plans, histories and flags that are ambiguous, incomplete or too large, and users' text in the output."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import get_args

@@ -1,7 +1,5 @@
 """``BatchedRng`` draws the same numbers as its generator, but computes them ahead in batches."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """Campaign results survive interrupts, can be resumed, are stored as JSON lines or Parquet, and can come from Dask."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Complete simulated clusters under every kind of fault, checked against every property."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import cache, partial
 

@@ -1,7 +1,5 @@
 """``refjs sim`` from the command line: what it prints, what it keeps, and how it refuses bad input."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

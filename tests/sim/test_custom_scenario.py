@@ -1,7 +1,5 @@
 """A user's file can define a scenario with its own properties, and every command accepts it."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A plan has the same event hash under any hash seed."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """An exploration generates and mutates plans, and keeps those that reach new behaviour."""
 
-from __future__ import annotations
-
 import re
 from itertools import islice
 from pathlib import Path

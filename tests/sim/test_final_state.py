@@ -1,7 +1,5 @@
 """The final state of a server includes only the messages that it can actually read."""
 
-from __future__ import annotations
-
 from refjs.core.types.units import SECOND
 from sim.deployments import final_state
 from sim.histories.history import History

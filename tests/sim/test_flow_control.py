@@ -1,7 +1,5 @@
 """The scenario ``flow_control`` passes, and it finds each way in which flow control has gone wrong."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Each published bug in the gallery is reproduced under its release, and refjs is safe from it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import cache
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """docs/study-failures/histories.md describes the format of histories correctly."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

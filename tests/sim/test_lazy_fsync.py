@@ -1,7 +1,5 @@
 """Under a release that fsyncs only periodically, no fsync of refjs makes a message durable."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.types.rng import Rng

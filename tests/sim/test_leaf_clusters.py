@@ -1,7 +1,5 @@
 """The scenario ``leaf_clusters`` passes, and its checker detects each way in which leaf clusters can go wrong."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

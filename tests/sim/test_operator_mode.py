@@ -1,7 +1,5 @@
 """The simulator's operator mode: servers catch up with account changes, and the checker notices if they do not."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.broker.clients.claim_ledger import ClaimLedger

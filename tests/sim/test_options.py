@@ -1,7 +1,5 @@
 """The generator of the ``configurations`` scenario covers everything that the API accepts."""
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections.abc import Iterator

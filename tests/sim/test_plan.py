@@ -1,7 +1,5 @@
 """A plan holds everything that determines a run. Plans can be saved and loaded, and invalid ones are refused."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from statistics import median
 

@@ -1,7 +1,5 @@
 """``refjs sim replay``, ``shrink`` and ``diff`` repeat, shrink and compare saved runs."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Every setting of a plan either changes the run or is reported as having no effect."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

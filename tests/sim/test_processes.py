@@ -1,7 +1,5 @@
 """SimPy processes run in the simulated world, interleaved with its actions."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

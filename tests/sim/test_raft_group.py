@@ -1,7 +1,5 @@
 """Raft alone in the simulator: it is safe if it keeps its rules, and is caught if it breaks them."""
 
-from __future__ import annotations
-
 from bdb import BdbQuit
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """A delayed server reads all pending data of each socket at once, and no event overtakes the end of a connection."""
 
-from __future__ import annotations
-
 from collections import deque
 
 from refjs.core.cluster.routes.events import NodeEvent, PeerLost, PeersReceived, SyncsDone

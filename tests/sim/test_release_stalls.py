@@ -1,7 +1,5 @@
 """An imitated nats-server stalls its clients for the same reasons as the real one."""
 
-from __future__ import annotations
-
 import pytest
 
 from sim.faults import Fault, Kill, LameDuck, Partition, Pause

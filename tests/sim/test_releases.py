@@ -1,7 +1,5 @@
 """The effect of release profiles: one plan under several releases, and clusters that upgrade between them."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

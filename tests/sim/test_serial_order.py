@@ -1,7 +1,5 @@
 """The results of a stream's requests have a serial order, however many turns a purge, an expiry or a limit takes."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from dataclasses import replace

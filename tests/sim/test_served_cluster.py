@@ -1,7 +1,5 @@
 """A simulated cluster behaves like ``refjs serve``: on its routes, with memory streams, zones and account limits."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

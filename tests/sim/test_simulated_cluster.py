@@ -1,7 +1,5 @@
 """The simulated cluster with which ``benchmarks.failover`` predicts the time of a failover."""
 
-from __future__ import annotations
-
 from benchmarks.simulated_cluster import LargeCluster
 
 

@@ -1,7 +1,5 @@
 """Sites, their links, their leaf nodes and their faults."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

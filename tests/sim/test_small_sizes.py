@@ -1,7 +1,5 @@
 """Runs in which the core's thresholds are small."""
 
-from __future__ import annotations
-
 from dataclasses import fields, replace
 from itertools import count
 

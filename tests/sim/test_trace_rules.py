@@ -1,7 +1,5 @@
 """A difference in a trace is excused only after the steps that can cause it."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.conform.traces.builder import TraceBuilder

@@ -1,7 +1,5 @@
 """The simulator's own clock, network, disks and servers behave as specified."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field
 from functools import partial

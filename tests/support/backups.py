@@ -1,7 +1,5 @@
 """Downloads, uploads and decodes stream backups."""
 
-from __future__ import annotations
-
 import json
 import sys
 

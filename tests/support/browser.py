@@ -1,7 +1,5 @@
 """A headless Chromium for testing pages. It opens files, evaluates scripts, and sends pointer, wheel and key events."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Measures the cost of work in function calls, which do not depend on the machine or its load."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from types import FrameType

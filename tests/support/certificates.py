@@ -1,7 +1,5 @@
 """Throwaway certificates for tests: a certificate authority and the certificates that it signs."""
 
-from __future__ import annotations
-
 import datetime as dt
 import hashlib
 import ipaddress

@@ -1,7 +1,5 @@
 """Cluster clients that keep running through server failures, and record what was acknowledged."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable

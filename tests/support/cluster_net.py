@@ -4,8 +4,6 @@ Raft's messages travel as packets that a test may drop, duplicate and delay. Oth
 order, unless a test drops them on purpose. Clients attach directly to their server and speak the real protocol.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Every configuration key in its block, and values of every type to try with it."""
 
-from __future__ import annotations
-
 from typing import Final
 
 VALUES: Final = ("7", "-1", "1.5", "true", "xyz", '"a b"', '"3s"', '[a, "b"]', "[{a: 1}]", "{zz: 1}")

@@ -1,7 +1,5 @@
 """A simulated disk that records what a power failure would leave after each of its writes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from copy import deepcopy
 from typing import Any, Final

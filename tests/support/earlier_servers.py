@@ -1,7 +1,5 @@
 """The earlier releases of nats-server from which users move their data."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """The two ends of a protocol layer, for tests without sockets: a transport below it and a listener above it."""
 
-from __future__ import annotations
-
 from typing import final
 
 from refjs.core.account.connection_kind import TlsState

@@ -1,7 +1,5 @@
 """A hub and a leaf, each standalone or a cluster, as server processes of refjs or nats-server."""
 
-from __future__ import annotations
-
 import json
 import random
 import socket

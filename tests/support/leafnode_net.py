@@ -1,7 +1,5 @@
 """Brokers joined by leaf node connections, without sockets or clocks. Bytes pass between them immediately."""
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Hubs and leaf nodes for the leaf node scenarios, with the same configuration for refjs and nats-server."""
 
-from __future__ import annotations
-
 import re
 import tempfile
 import time

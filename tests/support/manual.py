@@ -1,7 +1,5 @@
 """Reads the sections, programs and commands of the manual of this version or of a release."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

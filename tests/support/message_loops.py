@@ -7,8 +7,6 @@ Each set-up is a list of JetStream API requests. A message on ``s.a`` then start
 stream ``S`` shows that the loop is running.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from tests.support.requester import Json

@@ -1,7 +1,5 @@
 """Skipping tests that need a program which is not installed, and summarising those skips in one line."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ It counts the calls into ``refjs`` between the client's bytes and the acknowledg
 involve, and how often a call is in a different file from the previous one.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from itertools import pairwise

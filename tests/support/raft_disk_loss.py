@@ -1,7 +1,5 @@
 """Random runs of a Raft group in which servers lose their disks while the network is partitioned."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from refjs.core.raft.config import RaftConfig, RaftRules

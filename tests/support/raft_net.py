@@ -1,7 +1,5 @@
 """A group of Raft servers on a network that the test controls explicitly."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.raft.config import RaftConfig, RaftRules

@@ -1,7 +1,5 @@
 """The safety properties of a Raft group, checked from outside while a test drives it."""
 
-from __future__ import annotations
-
 from refjs.core.raft.messages import Entry
 from refjs.core.raft.state import Role
 from refjs.core.types.units import ServerId

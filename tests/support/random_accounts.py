@@ -1,7 +1,5 @@
 """Three random accounts with exports, and with random imports that are valid."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from hypothesis import strategies as st

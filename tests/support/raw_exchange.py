@@ -1,7 +1,5 @@
 """One raw connection: what a server sends in response to given bytes, and whether it closes the connection."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import time

@@ -1,7 +1,5 @@
 """Backups that nats-server made of small streams."""
 
-from __future__ import annotations
-
 from base64 import b64decode
 from typing import Final
 

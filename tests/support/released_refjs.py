@@ -1,7 +1,5 @@
 """Runs released versions of refjs from the Git history, and replaces the version of a cluster's servers."""
 
-from __future__ import annotations
-
 import io
 import subprocess
 import zipfile

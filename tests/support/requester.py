@@ -1,7 +1,5 @@
 """A blocking client of a real server, which sends one request at a time and waits for its response."""
 
-from __future__ import annotations
-
 import json
 from typing import Final, Self, final
 

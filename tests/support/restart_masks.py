@@ -3,8 +3,6 @@
 docs/lists/nats-server-bugs.md lists each of these bugs. The conformance suite itself reports them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """The ways in which people save a text: other encodings, other line endings and blank lines."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 

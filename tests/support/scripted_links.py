@@ -1,7 +1,5 @@
 """Leaf nodes and hubs that a test plays line by line, attached to the servers of a ``ClusterNet``."""
 
-from __future__ import annotations
-
 import json
 from itertools import count
 

@@ -1,7 +1,5 @@
 """The server of ``refjs serve`` in a thread, for the tests that must not run on a test server."""
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 import threading

@@ -1,7 +1,5 @@
 """An in-process server in its own thread, for tests that talk to it over blocking sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import tempfile

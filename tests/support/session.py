@@ -1,7 +1,5 @@
 """The blocking client of the tests. Only tests of the wire format itself need to open a socket."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import socket

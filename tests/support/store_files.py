@@ -1,7 +1,5 @@
 """Searches and damages the files of a real server's store, without using the server's own storage code."""
 
-from __future__ import annotations
-
 import re
 import zlib
 from contextlib import suppress

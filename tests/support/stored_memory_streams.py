@@ -1,7 +1,5 @@
 """Makes servers keep memory streams with one replica on their disks, as releases before 0.5.0 did."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from unittest.mock import patch

@@ -1,7 +1,5 @@
 """Copies a stream through its snapshot."""
 
-from __future__ import annotations
-
 from refjs.core.storage.codec import Reader, Writer
 from refjs.core.stream.snapshot import read_stream, write_stream
 from refjs.core.stream.stream import Stream

@@ -1,7 +1,5 @@
 """Shorthands for hand-written traces about one stream and its consumers, on top of ``TraceBuilder``."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.conform.language.matching import Json

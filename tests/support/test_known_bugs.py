@@ -1,7 +1,5 @@
 """An answer names the bugs of its release that concern the user's streams, and no others."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Terminal output: control characters are escaped, and long jobs show progress."""
 
-from __future__ import annotations
-
 import io
 
 import pytest

@@ -1,7 +1,5 @@
 """Files are read in the Unicode encodings in which people save them, and no other encoding is guessed."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

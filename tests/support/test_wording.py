@@ -1,7 +1,5 @@
 """People's text is shown as they wrote it, and nothing in it acts on a terminal or reorders other text."""
 
-from __future__ import annotations
-
 import unicodedata
 
 import pytest

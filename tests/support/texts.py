@@ -1,7 +1,5 @@
 """Texts with invisible characters, for the tests of terminals and pages."""
 
-from __future__ import annotations
-
 from typing import Final
 
 PEOPLES_TEXTS: Final = {

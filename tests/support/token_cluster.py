@@ -1,7 +1,5 @@
 """A cluster of server processes in operator mode, and a blocking client, for tests that compare two kinds of server."""
 
-from __future__ import annotations
-
 import itertools
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Builds each language's program once, into ``build/interop``. A missing toolchain skips the test and is named."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import platform

@@ -1,7 +1,5 @@
 """A client of a broker in virtual time, which sends JetStream API requests and reads the responses."""
 
-from __future__ import annotations
-
 import json
 
 from refjs.core.wire import client as wire

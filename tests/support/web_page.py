@@ -1,7 +1,5 @@
 """Data for the web page, and a running ``refjs explain --web``."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Valid and invalid WebSocket bytes, as a client writes and reads them."""
 
-from __future__ import annotations
-
 import re
 import socket
 import struct

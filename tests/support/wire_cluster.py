@@ -1,7 +1,5 @@
 """The interface of the reference's ``Cluster`` on servers that speak the protocol: cores, or real processes."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, closing

@@ -3,8 +3,6 @@
 The same script can then run on the reference, on the core in virtual time, and on nats-server in real time.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 import time

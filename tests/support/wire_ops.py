@@ -1,7 +1,5 @@
 """Helpers for the wire tests: client operations as comparable values, and random splits of bytes."""
 
-from __future__ import annotations
-
 from hypothesis import strategies as st
 
 from refjs.core.wire.operations import (

@@ -1,7 +1,5 @@
 """Measures work as the number of executed lines of refjs, which does not depend on the machine or its load."""
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from collections.abc import Callable

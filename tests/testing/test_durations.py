@@ -1,7 +1,5 @@
 """The public API accepts strings and ``timedelta`` as durations, and bare numbers keep their unit."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

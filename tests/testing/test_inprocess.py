@@ -1,7 +1,5 @@
 """``InProcessServer``, which runs a server inside the test's process."""
 
-from __future__ import annotations
-
 import logging
 import socket
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A failed test can keep its server for inspection."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The pytest fixtures that refjs provides to other projects."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """``VirtualServer`` responds like a real server, and its clock advances only on request."""
 
-from __future__ import annotations
-
 import json
 
 from refjs.core.engine.options import BrokerOptions

@@ -6,8 +6,6 @@ them, which saves it most of its work, and each of them 16 bytes.  Records are t
 have to be told of each in its source, which says nothing of compilers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """``python -m tools.corpus``: explore with coverage probes, and regenerate the seed corpus."""
 
-from __future__ import annotations
-
 from argparse import ArgumentParser, Namespace
 from contextlib import closing
 from itertools import chain

@@ -6,8 +6,6 @@ only if it runs with equal operands. Coverage is measured by injecting probes in
 the code is not compiled with mypyc.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from concurrent.futures import ProcessPoolExecutor

@@ -1,7 +1,5 @@
 """Writes the seed corpus that ``sim.plans.seed_corpus`` reads."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

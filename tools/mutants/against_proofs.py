@@ -4,8 +4,6 @@ The mutants are on the lines of the core that the proofs run, outside constructo
 that run its line, cheapest first, up to the first counterexample. Whether a survivor changes a result is left to you.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import sys

@@ -7,8 +7,6 @@ The tests are collected once, and each mutant runs in a forked process.  Results
 reused until the function or the tests change.
 """
 
-from __future__ import annotations
-
 import os
 from argparse import ArgumentParser, Namespace
 from collections import Counter

@@ -3,8 +3,6 @@
 A violation does not count if the unmutated build violates the same property in the same run.
 """
 
-from __future__ import annotations
-
 from argparse import ArgumentParser, Namespace
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence

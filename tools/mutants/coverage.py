@@ -5,8 +5,6 @@ mutant. A mutant can affect a run only if the run executes the mutated code. Eac
 the mutants whose code the run executes (``tools.mutants.probes``).
 """
 
-from __future__ import annotations
-
 from argparse import ArgumentParser, Namespace
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence

@@ -5,8 +5,6 @@ to find the mutant that caused the failure. A mutant is killed if a plan fails w
 unmutated build.
 """
 
-from __future__ import annotations
-
 from argparse import ArgumentParser, Namespace
 from collections.abc import Iterator, Sequence
 from contextlib import closing, suppress

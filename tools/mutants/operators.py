@@ -4,8 +4,6 @@ Each mutant changes one expression or one statement. Code that clients cannot ob
 their helper functions, log lines, error messages, docstrings and annotations are never mutated.
 """
 
-from __future__ import annotations
-
 import ast
 import random
 from collections import Counter

@@ -5,8 +5,6 @@ code object. Replacing the code object injects the bug into every module that ha
 modifying any file. Code that has been compiled with mypyc cannot be patched.
 """
 
-from __future__ import annotations
-
 import ast
 import io
 import re

@@ -5,8 +5,6 @@ place of ``<=``, differs from the original only if both operands are equal. The 
 coverage only if the two operands of the comparison are equal.
 """
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager

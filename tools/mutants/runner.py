@@ -4,8 +4,6 @@ A ``Target`` is a way of testing that tries to kill the mutants, such as the sim
 ``tests`` and ``conform`` need a source checkout.
 """
 
-from __future__ import annotations
-
 import signal
 import sys
 from argparse import ArgumentParser, Namespace

@@ -1,7 +1,5 @@
 """A pytest plugin that runs the collected tests against each mutant, in a forked process."""
 
-from __future__ import annotations
-
 import gc
 import hashlib
 import json

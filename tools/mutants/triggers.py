@@ -1,7 +1,5 @@
 """Triggers are fault schedules that create the rare situation in which a particular mutant misbehaves."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.types.rng import Rng

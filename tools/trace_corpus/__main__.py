@@ -5,8 +5,6 @@ keeps those that reach a new pair of a branch and a feature of the state. It the
 shortens them, and drops those on which the newest nats-server differs from refjs.
 """
 
-from __future__ import annotations
-
 import shlex
 import sys
 from argparse import ArgumentParser

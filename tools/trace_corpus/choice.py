@@ -1,7 +1,5 @@
 """Chooses and orders the traces of the corpus by the pairs that each adds, and shortens them."""
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Iterator, Sequence
 from heapq import heapify, heappop, heappush

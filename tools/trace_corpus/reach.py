@@ -1,7 +1,5 @@
 """Measures what a trace reaches on refjs: pairs of a branch in the core and a feature of the state at that step."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Hashable, Iterator
 from itertools import count

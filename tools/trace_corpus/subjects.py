@@ -1,7 +1,5 @@
 """Collects the subjects that the conformance tests use, and finds those that ``SUITE_SUBJECTS`` does not cover."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, cast
 

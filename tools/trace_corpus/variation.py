@@ -1,7 +1,5 @@
 """Makes new traces: from the generator, by mutating a trace, and by splicing two."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from hashlib import blake2b
 from random import Random

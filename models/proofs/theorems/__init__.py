@@ -1,7 +1,5 @@
 """The theorems about streams and consumers. Importing them does not need ``z3-solver``."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.models.proofs.theorem import Theorem

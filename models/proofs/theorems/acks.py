@@ -1,7 +1,5 @@
 """Theorems about acks, naks, redeliveries and the limits of a consumer."""
 
-from __future__ import annotations
-
 from refjs.models.proofs.operations import InProgress, Nak, Step, Wait
 from refjs.models.proofs.theorem import Claims, theorem
 from refjs.reference.config import ConsumerConfig

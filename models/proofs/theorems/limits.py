@@ -1,7 +1,5 @@
 """Theorems about the limits of a stream, and about its discard policy."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from refjs.models.proofs.operations import Publish, Step, Wait

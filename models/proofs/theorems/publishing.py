@@ -1,7 +1,5 @@
 """Theorems about sequences, the duplicate window, expected sequences and requested removals."""
 
-from __future__ import annotations
-
 from refjs.models.proofs.operations import Delete, Publish, Purge, Step
 from refjs.models.proofs.state import MessageId
 from refjs.models.proofs.theorem import Claims, theorem

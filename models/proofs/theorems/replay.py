@@ -1,7 +1,5 @@
 """Theorems about start positions, filters and the order of deliveries."""
 
-from __future__ import annotations
-
 from refjs.models.proofs.operations import CreateConsumer, Publish, Pull, Purge, Step
 from refjs.models.proofs.state import Message, State
 from refjs.models.proofs.theorem import Claims, theorem

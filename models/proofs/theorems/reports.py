@@ -1,7 +1,5 @@
 """Theorems about the advisories of a consumer, and about the times in its info."""
 
-from __future__ import annotations
-
 from refjs.models.proofs.operations import Ack, InProgress, Nak, Purge, Step
 from refjs.models.proofs.theorem import Claims, theorem
 

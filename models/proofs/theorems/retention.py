@@ -1,7 +1,5 @@
 """Theorems about the three retention policies."""
 
-from __future__ import annotations
-
 from refjs.models.proofs.operations import Delete, Publish, Purge, Step, Wait
 from refjs.models.proofs.state import Message
 from refjs.models.proofs.theorem import Claims, theorem

@@ -1,7 +1,5 @@
 """Runs ``refjs conform client``. Its flags are defined with those of the other ``conform`` commands."""
 
-from __future__ import annotations
-
 import argparse
 import re
 import shlex

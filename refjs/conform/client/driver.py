@@ -1,7 +1,5 @@
 """Runs the user's driver, and reads the JSON lines in which it reports what the application sees."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """Groups the scenarios that a library did not pass by their probable cause."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Decides whether the messages, errors and results that the application saw are acceptable."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """The transcript of one scenario, and the ways in which a scenario can end."""
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from enum import StrEnum, unique

@@ -1,7 +1,5 @@
 """The results of the client suite, in the formats of the server suite."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections import Counter

@@ -1,7 +1,5 @@
 """The scenarios of the client suite, which are the product of workloads and faults, as in ``consume/restart``."""
 
-from __future__ import annotations
-
 import tomllib
 from collections.abc import Iterator, Sequence
 from fnmatch import fnmatchcase

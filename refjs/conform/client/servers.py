@@ -1,7 +1,5 @@
 """The server of one scenario, which is a test server or the user's server, and the suite's own requests to it."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

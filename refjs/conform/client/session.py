@@ -1,7 +1,5 @@
 """Plays the steps of one scenario."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import Counter, deque

@@ -1,7 +1,5 @@
 """Plays many scenarios at a time, each with its own server and driver, and shrinks the failures of combined faults."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

@@ -1,7 +1,5 @@
 """Watches the frames between the library and its server for violations, busy retries and open pull requests."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import time

@@ -6,8 +6,6 @@ server, ``{server_id}`` for its peer ID, and ``{account}`` for the name or the p
 owns the streams.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from enum import StrEnum, unique

@@ -1,7 +1,5 @@
 """Performs the actions of a trace on one cluster, through connections to each of its running servers."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ Each trace of a *round* has a stream of its own. All of them have the same serve
 there. An *outcome* has what a user acts on: whether the request was served, its error code, and a few numbers.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Generator, Sequence
 from itertools import groupby

@@ -1,7 +1,5 @@
 """Starts, stops and connects to the servers of a cluster, which are either refjs cores or a user's processes."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import signal

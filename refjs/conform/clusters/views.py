@@ -4,8 +4,6 @@ A *view* is a response, a monitoring page, an INFO message or the list of adviso
 request may return any of several errors, or nothing.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from refjs.conform.clusters.operator import API, NO_RESPONDERS, Operator

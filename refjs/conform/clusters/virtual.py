@@ -1,7 +1,5 @@
 """Runs a cluster of refjs cores in this process, without sockets and in virtual time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from heapq import heappop, heappush
 from typing import Final, Protocol, assert_never

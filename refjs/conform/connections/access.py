@@ -4,8 +4,6 @@ One string describes a whole target, such as ``tls://user:password@a:4222,b:4222
 ``nkey``, ``creds``, ``ca``, ``cert`` and ``key``, which name files, and ``tls_first=1``.
 """
 
-from __future__ import annotations
-
 import base64
 import ssl
 from collections.abc import Callable, Mapping

@@ -4,8 +4,6 @@ Each test vector gets its own broker. Vectors therefore cannot interfere with ea
 bytes in every run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

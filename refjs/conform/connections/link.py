@@ -4,8 +4,6 @@ A ``Link`` sends and receives bytes on named connections, and provides a clock. 
 way for a remote server and for an in-process broker in virtual time (see ``inprocess``).
 """
 
-from __future__ import annotations
-
 import json
 import selectors
 import socket

@@ -1,7 +1,5 @@
 """Adds a target's credentials to the CONNECT that a vector writes by hand on a raw connection."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

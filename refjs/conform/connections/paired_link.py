@@ -1,7 +1,5 @@
 """Connects to a candidate and a control at once, so that one event loop plays traces on both."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import selectors

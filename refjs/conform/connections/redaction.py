@@ -5,8 +5,6 @@ the server. A server can also echo a secret in its log or in a response, so the 
 secrets from logs and responses.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

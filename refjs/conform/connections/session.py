@@ -1,7 +1,5 @@
 """Holds the state of one client connection that a test vector opened. This module does no I/O."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 from dataclasses import field

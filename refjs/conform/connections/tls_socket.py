@@ -1,7 +1,5 @@
 """Keeps the failure of one TLS socket from being reported for another."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

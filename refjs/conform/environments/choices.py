@@ -1,7 +1,5 @@
 """Draws the environments in which a hunt plays its traces. The cheap ones come more often."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Final
 

@@ -5,8 +5,6 @@ that their monitoring shows. The rest of a replica's state shows only while it l
 followed by a change of leaders.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from msgspec import convert

@@ -4,8 +4,6 @@ A timer is shortened only while nothing can observe its exact time, and the trac
 therefore also works in lockstep, on a busy machine and across an election.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Defines an environment, and rewrites a trace for it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from enum import StrEnum, unique
 from functools import partial

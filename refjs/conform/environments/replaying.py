@@ -1,7 +1,5 @@
 """Adds the steps of an existing trace to a draft, so that other steps can go between them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 from typing import Final, final

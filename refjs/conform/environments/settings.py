@@ -1,7 +1,5 @@
 """Changes the settings, the payload or the timers of a single step."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from typing import Final

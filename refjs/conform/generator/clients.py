@@ -1,7 +1,5 @@
 """Operations of the core protocol: connecting, subscribing, publishing, and writing operations in unusual ways."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Operations on consumers: configuring, pulling, pushing and acknowledging."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.conform.generator import values

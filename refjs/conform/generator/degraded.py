@@ -4,8 +4,6 @@ A standalone server cannot say what such a cluster should answer, so these trace
 servers that have it, which gives a stream the same servers on the candidate and on the control.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import combinations
 from random import Random

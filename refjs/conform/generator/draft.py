@@ -1,7 +1,5 @@
 """Defines ``Draft``, which holds an unfinished random trace, its enabled features and the state that it has reached."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping, Sequence
 from enum import StrEnum, unique

@@ -1,7 +1,5 @@
 """Builds a random trace from a seed and a trace number."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 

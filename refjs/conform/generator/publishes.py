@@ -1,7 +1,5 @@
 """Operations that publish to streams: single messages, bursts, batches and schedules."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Plays a trace on refjs while the trace is being written, and gives access to the server's state."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """Operations on the server: its accounts, and restarts."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

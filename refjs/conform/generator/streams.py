@@ -1,7 +1,5 @@
 """Operations on streams: configuring, reading, removing messages, copying, and backing up."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.conform.generator import values

@@ -4,8 +4,6 @@ Most bugs need three or four related features in one trace. If each feature is e
 trace with a theme enables most of that theme's features, and performs its operations more often.
 """
 
-from __future__ import annotations
-
 from random import Random
 from typing import Final
 

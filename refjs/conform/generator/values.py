@@ -5,8 +5,6 @@ such as sequences and subjects. A field that is added to the server is therefore
 Random traces and the plans of the simulator both get their settings here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from typing import Final
 

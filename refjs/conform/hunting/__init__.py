@@ -5,5 +5,3 @@ server. The ``triage`` module implements ``refjs conform hunt``, which reports e
 module implements ``refjs conform trace``, which reports for each trace whether the server matched refjs. The
 ``command`` and ``trace_command`` modules parse the arguments of ``hunt`` and ``trace``, respectively.
 """
-
-from __future__ import annotations

@@ -1,7 +1,5 @@
 """Checks the random traces that one seed generates, and saves progress in a JSON file so that a run can resume."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from itertools import chain, islice, repeat

@@ -1,7 +1,5 @@
 """Classifies traces by what they need, and divides the slow ones among the searches of a hunt."""
 
-from __future__ import annotations
-
 from enum import Enum, unique
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Remembers the differences that a search has shrunk, so that it does not spend time on the same one again."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """Implements ``refjs conform trace``, which gives each trace a verdict and does not group differences by cause."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds the trace that crashed a server of a cluster. Every attempt starts a new cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """The ``refjs conform hunt`` command, which searches a server for bugs until a time budget runs out."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

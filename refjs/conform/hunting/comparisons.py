@@ -5,8 +5,6 @@ its scheduled time. Restart mode also sends steps at scheduled times, and restar
 it.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from abc import abstractmethod

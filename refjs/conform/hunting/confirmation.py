@@ -1,7 +1,5 @@
 """Runs the reproduction of each finding before the finding is reported."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress

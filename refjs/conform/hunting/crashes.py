@@ -1,7 +1,5 @@
 """Examines the crashes of the servers of one search, and reports them."""
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Callable, Sequence

@@ -6,8 +6,6 @@ serves a request that the control leaves unanswered, the search plays that trace
 server is probably right.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing

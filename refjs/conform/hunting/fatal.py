@@ -1,7 +1,5 @@
 """Finds the trace that crashed a server, by bisecting the traces that were running, and shrinks it."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import deque
 from collections.abc import Callable, Sequence

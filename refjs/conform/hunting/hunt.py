@@ -4,8 +4,6 @@ A hunt starts search processes, which play the corpus and then new traces: up to
 and three with restarts. Up to three more play traces on clusters. Meanwhile, the hunt's own process runs the vectors.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections import Counter

@@ -4,8 +4,6 @@ Each line of ``known_differences.jsonl`` is a shrunk trace, with the exact sympt
 other trace and no other value matches, so a known difference cannot cover a new bug.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Defines the task that a hunt gives to a search process, and the messages that the two exchange."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

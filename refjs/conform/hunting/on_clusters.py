@@ -5,8 +5,6 @@ Elections are slow, so many traces share a cluster. Their ``Operate`` steps conc
 their own, on which they start and end independently.
 """
 
-from __future__ import annotations
-
 import re
 import threading
 import time

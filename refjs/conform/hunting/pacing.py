@@ -1,7 +1,5 @@
 """Decides when a slow search may start new traces, so that the searches of a hunt share the machine."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from contextlib import suppress

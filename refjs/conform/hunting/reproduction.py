@@ -5,8 +5,6 @@ program exits with 0 as soon as this one bug is fixed. If a crash could not be t
 plays all the traces that were running.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import secrets

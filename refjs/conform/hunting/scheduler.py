@@ -8,8 +8,6 @@ With a control, a task receives the difference between the two servers. The cont
 the candidate has differed from refjs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Hashable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import chain, count, starmap

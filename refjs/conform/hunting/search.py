@@ -1,7 +1,5 @@
 """Implements a search process of ``refjs conform hunt``, which plays one kind of trace on one server."""
 
-from __future__ import annotations
-
 import gc
 import os
 import signal

@@ -4,8 +4,6 @@ Many smaller versions of the trace are played concurrently on the same server. E
 of JSON bodies, headers or pauses.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple

@@ -3,8 +3,6 @@
 Every later trace would differ on such a server, and would shrink to one request that a new server answers.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.conform.connections.link import SocketLink, TargetError

@@ -1,7 +1,5 @@
 """Supplies the traces of one search: the corpus and then new random traces, each in a drawn environment."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterable, Iterator
 from itertools import chain, count, islice, zip_longest
 from random import Random

@@ -4,8 +4,6 @@ A signature is finer than the symptom in ``reports.identity``. That symptom cann
 users' baselines depend on it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from itertools import pairwise

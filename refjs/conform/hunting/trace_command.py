@@ -1,7 +1,5 @@
 """The ``refjs conform trace`` command, which compares a server with refjs on a saved trace or on random traces."""
 
-from __future__ import annotations
-
 import argparse
 import json
 from collections import Counter

@@ -4,8 +4,6 @@ A faulty server differs in thousands of cases, mostly for the same few reasons. 
 and only one member of a group is examined at a time. Its cause usually explains the others at no further cost.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import field

@@ -1,7 +1,5 @@
 """Compares the failures of vectors on a candidate with those on a control, and repeats each difference in rounds."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import field, replace

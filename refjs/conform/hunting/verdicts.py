@@ -3,8 +3,6 @@
 If a vector crashes the server, the other vectors that failed are run again. Vectors that restart the server run last.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Sequence
 from dataclasses import replace

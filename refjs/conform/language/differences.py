@@ -1,7 +1,5 @@
 """Lists every difference between a message and its pattern, and describes patterns in readable form."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple

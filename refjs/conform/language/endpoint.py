@@ -1,7 +1,5 @@
 """Extracts the JetStream API endpoint from a request's subject."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -4,8 +4,6 @@ The tables in this module list what nats.go 1.55, nats-py and nats.js 3.4 read f
 these tables only shows that the server does not imitate nats-server, so it fails a run only with ``--strict``.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from enum import StrEnum, unique

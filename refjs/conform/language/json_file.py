@@ -1,7 +1,5 @@
 """Strictly parses the JSON files that users write, namely vectors and baselines."""
 
-from __future__ import annotations
-
 import json
 import math
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Limits on command-line flags and vector files. Input that exceeds a limit is rejected before any test runs."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.types.units import HOUR

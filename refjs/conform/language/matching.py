@@ -8,8 +8,6 @@ must satisfy all of them. docs/test-an-implementation/vectors.md lists the patte
 the matched value in a variable. This module does no I/O.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import json

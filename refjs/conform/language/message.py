@@ -1,7 +1,5 @@
 """Matches a received message against a vector's message pattern, field by field."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Callable, Mapping

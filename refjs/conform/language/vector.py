@@ -9,8 +9,6 @@ and defaults of the JSON schema, and a test checks that the two agree. ``load`` 
 that includes the location of the error.
 """
 
-from __future__ import annotations
-
 import json
 from base64 import b64decode
 from collections.abc import Callable, Iterator, Mapping

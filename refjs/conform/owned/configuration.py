@@ -4,8 +4,6 @@ The file has nats-server's format, unless the start command names an *adapter*. 
 settings as JSON and prints the file in its server's own format.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 import subprocess

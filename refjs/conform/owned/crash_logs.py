@@ -1,7 +1,5 @@
 """Tells whether the logs of two crashes show the same cause."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Performs the steps that operate a cluster. Each call blocks until the cluster has settled, so it runs in a thread."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import signal

@@ -1,7 +1,5 @@
 """Compares what the servers of a cluster report in JSZ about their replicas of one stream and its consumers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

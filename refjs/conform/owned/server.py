@@ -1,7 +1,5 @@
 """Controls a server process that a user's command starts with a temporary store."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

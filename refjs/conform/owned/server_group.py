@@ -1,7 +1,5 @@
 """Starts, disrupts and stops the server processes of one cluster, or one standalone server."""
 
-from __future__ import annotations
-
 import signal
 import threading
 from collections.abc import Mapping, Sequence

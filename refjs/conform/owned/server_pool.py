@@ -1,7 +1,5 @@
 """Manages the servers for vectors that restart or reconfigure a server, or that need a cluster."""
 
-from __future__ import annotations
-
 import queue
 from collections.abc import Mapping, Sequence
 from types import TracebackType

@@ -5,5 +5,3 @@
 3. ``scripts`` writes the reproduction of each finding, and ``hunting.confirmation`` runs it.
 4. ``judgement`` performs these steps and decides the exit code. ``output`` writes the result in each format.
 """
-
-from __future__ import annotations

@@ -1,7 +1,5 @@
 """Writes the steps of a finding as commands for the ``nats`` tool, if that tool can perform all of them."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

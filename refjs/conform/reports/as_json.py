@@ -1,7 +1,5 @@
 """Converts a finding to JSON for machine-readable reports."""
 
-from __future__ import annotations
-
 import json
 
 from refjs.conform.clusters import actions

@@ -6,8 +6,6 @@ sleeps only during the pauses in the trace. Messages that arrive during a pause 
 sent them.
 """
 
-from __future__ import annotations
-
 import re
 from base64 import b64encode
 from collections.abc import Iterator, Mapping, Sequence

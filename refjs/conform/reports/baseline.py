@@ -8,8 +8,6 @@ A baseline is a JSON object that maps names to reasons. A name has one of these 
 - ``VECTOR`` excuses the failures of a vector.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Finds the lines of a change that never ran, from the coverage output of a candidate that is written in Go."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 import subprocess

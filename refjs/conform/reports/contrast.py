@@ -1,7 +1,5 @@
 """Classifies the difference between an expected and an actual response."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

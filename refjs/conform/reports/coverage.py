@@ -1,7 +1,5 @@
 """Says how much a run has examined, and decides whether that is enough for it to pass."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from typing import Final, NamedTuple

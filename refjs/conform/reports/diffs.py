@@ -1,7 +1,5 @@
 """Reads the changed lines of Go code from a unified diff."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Says which check a failure lacks or adds, and which state it shows to be wrong."""
 
-from __future__ import annotations
-
 import re
 from typing import Final, Literal, NamedTuple
 

@@ -1,7 +1,5 @@
 """Splits failed vectors, differing traces and crashes into failures, each of which is one difference in one test."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final

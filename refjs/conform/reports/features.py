@@ -1,7 +1,5 @@
 """Detects features that a server lacks entirely, so that a report can list each missing feature once."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.conform.reports.contrast import operation_name_of_step

@@ -1,7 +1,5 @@
 """Selects generated test cases by name or rule, and converts them to vectors on demand in worker processes."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -10,8 +10,6 @@ The evidence is tried in order of strength:
 Every failure remains listed in its finding, together with the evidence.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence

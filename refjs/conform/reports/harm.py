@@ -1,7 +1,5 @@
 """Names the harm that a failure does to an application, which is the headline of its finding."""
 
-from __future__ import annotations
-
 import re
 from enum import StrEnum, unique
 from typing import Final

@@ -4,8 +4,6 @@ Users store IDs in baseline files. An ID therefore depends only on the failed te
 does not depend on the wording of rules or messages, or on which other tests ran. ``test_findings.py`` pins some IDs.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from hashlib import sha256

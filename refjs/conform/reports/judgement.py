@@ -1,7 +1,5 @@
 """Turns the results of a run into findings, and decides which findings fail the run."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace

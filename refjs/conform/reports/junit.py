@@ -1,7 +1,5 @@
 """Writes JUnit XML, for the server suite and for the client suite."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final, Literal, NamedTuple

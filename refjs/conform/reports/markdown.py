@@ -1,7 +1,5 @@
 """Renders a report as Markdown, for the summary of a CI job or a comment on a pull request."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Final

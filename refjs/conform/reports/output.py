@@ -1,7 +1,5 @@
 """Writes the results of ``refjs conform run`` and ``hunt`` to the terminal and to the requested report files."""
 
-from __future__ import annotations
-
 import argparse
 import json
 from collections.abc import Iterator, Mapping, Sequence

@@ -3,8 +3,6 @@
 Only the copy buttons need JavaScript. The filters are radio buttons, on which CSS rules act.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping
 from functools import partial

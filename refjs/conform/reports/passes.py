@@ -1,7 +1,5 @@
 """Records what the passed vectors of a run received, which is evidence about the causes of the failed ones."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cached_property
 from typing import final

@@ -4,8 +4,6 @@ When a vector runs, its ``{{u}}`` variable becomes a unique name prefix. refjs c
 name prefix of the same length, so that the byte counts in responses are the same in every run.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re

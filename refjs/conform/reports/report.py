@@ -1,7 +1,5 @@
 """Formats the verdicts of a conformance run as terminal tables and JSON."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Final

@@ -1,7 +1,5 @@
 """The results of a run or a hunt, before they are grouped into findings."""
 
-from __future__ import annotations
-
 from dataclasses import field
 from typing import final
 

@@ -1,7 +1,5 @@
 """Looks up specification rules, and decides which of a test's rules a finding may cite."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from functools import cache

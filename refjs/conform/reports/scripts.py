@@ -1,7 +1,5 @@
 """Writes the two reproductions of a finding: ``nats`` commands, and a program that passes the test to the runner."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from collections.abc import Mapping

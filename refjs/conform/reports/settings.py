@@ -1,7 +1,5 @@
 """Extracts the operations and settings that distinguish a test from a plain create, publish and read."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Iterator

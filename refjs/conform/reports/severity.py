@@ -3,8 +3,6 @@
 ``language.imitation`` recognises the differences that no client acts on. This module classifies all others.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Names the input and the connection options that led to the failure of a vector."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.conform.deviation import Deviation

@@ -1,7 +1,5 @@
 """Describes the steps and the settings of a failed test in plain words."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence

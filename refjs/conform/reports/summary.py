@@ -1,7 +1,5 @@
 """Describes a failure in two sentences: what the server did, and what it should have done."""
 
-from __future__ import annotations
-
 import json
 import re
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Prints findings in the terminal."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from typing import Final

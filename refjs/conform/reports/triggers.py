@@ -1,7 +1,5 @@
 """Describes a failure by what sets it off and by what it affects, whichever request or environment has shown it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple

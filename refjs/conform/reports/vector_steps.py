@@ -1,7 +1,5 @@
 """Converts vector steps to trace steps, so that the reporting code can handle vectors and traces alike."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 

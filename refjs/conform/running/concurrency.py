@@ -1,7 +1,5 @@
 """Runs work in daemon threads, so that Ctrl-C stops the program immediately."""
 
-from __future__ import annotations
-
 import queue
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence

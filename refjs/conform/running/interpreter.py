@@ -4,8 +4,6 @@ A step that expects a response waits for it and fails at the first difference fr
 gets the time and all network data from the ``Link``, so it never blocks if the ``Link`` uses virtual time.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """Finds the streams that the vectors of a run have left on a server, and tries once more to delete them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from typing import Final

@@ -1,7 +1,5 @@
 """Detects that the server has become unreachable, so that the remaining vectors can be skipped."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

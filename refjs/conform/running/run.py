@@ -1,7 +1,5 @@
 """Probes a server's version and features, runs test vectors against the server and collects the verdicts."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Selects the generated tests that apply to a server, and removes from random traces the features that it lacks."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Protects a server that the user has started: its streams get no message, and the suite's streams do not stay."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ The vectors in the ``basics`` area run first. Some detect which feature levels t
 The others check a basic operation, so that a fault in that operation is reported once, under its own rule.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping

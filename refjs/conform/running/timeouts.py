@@ -1,7 +1,5 @@
 """Tracks the API endpoints that a server never responds to, so that later vectors do not wait for a timeout."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

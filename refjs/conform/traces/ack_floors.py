@@ -6,8 +6,6 @@ scheduling (CON-POS-014). A consumer skips messages if it has a subject filter. 
 which affects the reported sequences after the consumer is reset.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Container, Iterator, Sequence
 from typing import Final

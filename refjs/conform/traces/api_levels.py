@@ -1,7 +1,5 @@
 """The minimum JetStream API level of a test case, based on its use of features added after nats-server 2.10."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Final

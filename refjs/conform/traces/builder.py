@@ -1,7 +1,5 @@
 """Defines ``TraceBuilder``, which builds a trace step by step, and ``Case``, which is a named trace."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

@@ -6,8 +6,6 @@ Timestamps in payloads and headers are rewritten as ``@<ms since the trace began
 as arrival times. ``NOISE`` lists the functions that remove other unpredictable values from JSON responses.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from base64 import b64decode

@@ -4,8 +4,6 @@ Each server is first compared with a run of refjs that has the same timing. The 
 wherever one of them differs from refjs, so that a bug that both have cannot cover a new one.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterator
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds every request and subscription to which two servers replied differently, in the order of the trace."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Sequence

@@ -5,8 +5,6 @@ makes the result independent of machine load, and lets the trace run as fast as 
 expects no response, the client waits for a short fixed time.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Sequence
 from itertools import pairwise

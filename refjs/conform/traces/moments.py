@@ -3,8 +3,6 @@
 A timestamp placeholder has the form ``{@<ms since the trace began>}``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from typing import Final

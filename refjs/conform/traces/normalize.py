@@ -1,7 +1,5 @@
 """Removes the parts of a server's replies that depend on its internal scheduling (docs/internals/testing.md)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from itertools import zip_longest

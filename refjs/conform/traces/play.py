@@ -3,8 +3,6 @@
 This module reaches the server and the clock only through a ``Link``, so it works in both real and virtual time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from heapq import heapify, heappop, heappush
 from typing import Final, final

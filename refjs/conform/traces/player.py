@@ -1,7 +1,5 @@
 """Turns the steps of one trace into bytes, and records the replies. The caller does the I/O."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

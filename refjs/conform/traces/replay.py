@@ -4,8 +4,6 @@ Because refjs uses the actual send times, a step that the client sent late cause
 traces can therefore run concurrently, even if the load delays their steps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from functools import partial
 from itertools import chain

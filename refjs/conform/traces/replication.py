@@ -1,7 +1,5 @@
 """Converts between the trace that a cluster plays and the standalone trace whose replies it expects."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from itertools import zip_longest
 from typing import Final

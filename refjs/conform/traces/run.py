@@ -1,7 +1,5 @@
 """Plays traces on refjs, in this process and in virtual time."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from typing import Final, NamedTuple, final

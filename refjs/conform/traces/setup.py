@@ -4,8 +4,6 @@ Each trace has its own accounts, whose names start with the trace's unique prefi
 not depend on the other traces that share the server.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, Literal, final
 

@@ -1,7 +1,5 @@
 """Plays traces concurrently, and lets each trace start and finish independently of the other traces."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field
 from itertools import count

@@ -5,8 +5,6 @@ title also run as vectors. The *named cases* are systematic tests with a title a
 plans and baselines refer to them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from compression import zstd
 from pathlib import Path

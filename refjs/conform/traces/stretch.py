@@ -3,8 +3,6 @@
 A slower trace is less sensitive to the scheduling delays of a busy machine.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection
 from typing import Final

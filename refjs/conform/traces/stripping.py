@@ -1,7 +1,5 @@
 """Removes from a step the headers and fields that a server need not support."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from msgspec.structs import replace

@@ -16,8 +16,6 @@ Subjects and payloads can contain these placeholders:
 - ``{time lane}`` stands for the timestamp of the stored message in the STREAM.MSG.GET response of that step.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, Final, Literal, final

@@ -1,7 +1,5 @@
 """An account, which isolates its subjects and streams from those of all other accounts (PRO-ACC-001)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """Mapping of client certificates to user names (PRO-AUT-005)."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -4,8 +4,6 @@ A connection's counters are added to the account and server totals only when the
 on an open connection therefore updates only that connection's message and byte counters.
 """
 
-from __future__ import annotations
-
 from typing import final
 
 

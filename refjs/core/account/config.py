@@ -5,8 +5,6 @@ Subjects are stored exactly as they were configured. Durations are in nanosecond
 types in this module.
 """
 
-from __future__ import annotations
-
 from dataclasses import field, replace
 from enum import StrEnum, unique
 from typing import Final, final

@@ -1,7 +1,5 @@
 """The transport details of a connection: its listener, TLS session and cookies."""
 
-from __future__ import annotations
-
 from enum import Enum, unique
 from typing import Final, final
 

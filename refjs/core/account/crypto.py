@@ -1,7 +1,5 @@
 """The interface through which the I/O layer supplies cryptography to the core (PRO-AUT-002, PRO-AUT-003)."""
 
-from __future__ import annotations
-
 from typing import Protocol, final
 
 

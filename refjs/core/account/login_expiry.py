@@ -1,7 +1,5 @@
 """The expiry of a login, which ends when the user JWT expires or its allowed time range ends (PRO-AUT-004)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.account.claims.claim_token import TimeRange, UserClaims, UserLimits

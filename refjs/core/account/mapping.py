@@ -5,8 +5,6 @@ up to less than 100, the remaining messages keep their original subject. If a ma
 cluster, the server ignores the destinations that name no cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """IP address checks that restrict the networks from which a user may connect (PRO-AUT-004)."""
 
-from __future__ import annotations
-
 from ipaddress import ip_address, ip_network
 
 

@@ -3,8 +3,6 @@
 An unrestricted user has no ``CompiledPermissions`` object, so the server skips all permission checks for that user.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

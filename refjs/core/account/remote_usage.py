@@ -1,7 +1,5 @@
 """An account's use of resources on the other servers of a cluster (CLU-ACC-002, CLU-ACC-003)."""
 
-from __future__ import annotations
-
 from typing import final
 
 

@@ -6,8 +6,6 @@ forwards a request through a ``ServiceRoute`` to the exporting account. The repl
 ``ServiceRoute``.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from typing import final

@@ -1,7 +1,5 @@
 """Validation of exports and imports, with nats-server's error messages (PRO-ACC-002, CFG-TOP-006)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """A subscription that belongs to a client, a built-in service, a cluster peer or a leaf node."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Final, final

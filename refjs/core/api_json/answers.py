@@ -4,8 +4,6 @@ Every response starts with its ``type`` field. The specification of each respons
 omitted or written as zero. The JSON field order does not depend on the attribute order of the Python classes.
 """
 
-from __future__ import annotations
-
 from base64 import b64encode
 from typing import Final, NamedTuple
 

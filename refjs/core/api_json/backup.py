@@ -1,7 +1,5 @@
 """JSON for stream backups: snapshot and restore requests, and the consumer records in a backup (STR-SNAP, STR-RST)."""
 
-from __future__ import annotations
-
 from dataclasses import field
 from typing import Final, final
 

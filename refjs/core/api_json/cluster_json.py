@@ -1,7 +1,5 @@
 """JSON for the ``cluster`` field of stream and consumer infos, and for the replica lists in advisories."""
 
-from __future__ import annotations
-
 from refjs.core.api_json.config_json import placement_json
 from refjs.core.types.json_members import Members, json_array
 from refjs.core.types.peer_id import peer_id

@@ -1,7 +1,5 @@
 """Decoders for cluster administration requests, such as leader step-down and peer removal (CLU-CHG, CLU-MET)."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.api_json.fields import (

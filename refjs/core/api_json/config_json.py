@@ -6,8 +6,6 @@ consumer list responses contain only the stored metadata, without the server ver
 CON-CFG-025).
 """
 
-from __future__ import annotations
-
 from refjs.core.types.config import (
     ConsumerConfig,
     ConsumerLimits,

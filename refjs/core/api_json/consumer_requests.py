@@ -1,7 +1,5 @@
 """Field definitions and decoders for consumer API requests."""
 
-from __future__ import annotations
-
 from enum import StrEnum, unique
 from typing import Final, final
 

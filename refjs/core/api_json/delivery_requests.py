@@ -5,8 +5,6 @@ fields are ignored, the body must contain a single JSON value, and error message
 (CON-PUL-002, CON-PUL-014, STR-DIR-003).
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import field
 from typing import Final, final

@@ -8,8 +8,6 @@ The decoding rules match nats-server (STR-API-024 to STR-API-028):
 - If a field appears twice, maps and structs are merged, and values of any other type are replaced.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
 from typing import Final, final

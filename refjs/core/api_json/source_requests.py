@@ -3,8 +3,6 @@
 The format of the request is specified by STR-MIR-009 and STR-SRC-007.
 """
 
-from __future__ import annotations
-
 from base64 import b64decode
 from dataclasses import field
 from typing import Final, final

@@ -1,7 +1,5 @@
 """Field definitions and decoder for the stream configuration in STREAM.CREATE and STREAM.UPDATE requests."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.api_json.fields import (

@@ -1,7 +1,5 @@
 """Field definitions and decoders for API requests that operate on existing streams."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.api_json.fields import (

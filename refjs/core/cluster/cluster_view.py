@@ -1,7 +1,5 @@
 """The JetStream API's interface to the cluster, for inspecting and changing placement and leadership (CLU)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

@@ -4,8 +4,6 @@ A clustered server runs the same broker as a standalone server. In a cluster, th
 (``cluster.groups.logs``), and its subscription interest is shared with other servers (``cluster.routes.interest``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final, assert_never, final

@@ -1,7 +1,5 @@
 """The settings that control how a server takes part in its cluster."""
 
-from __future__ import annotations
-
 from dataclasses import field
 from functools import partial
 from typing import final

@@ -1,7 +1,5 @@
 """Stream placement: choosing the least loaded servers that satisfy a stream's constraints (CLU-PLC)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import field
 from typing import Final, final

@@ -7,8 +7,6 @@ files that ``record_stop`` names.
 
 # ruff: noqa: SLF001 - see the module's docstring
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from enum import Enum, unique
 from functools import partial

@@ -4,8 +4,6 @@ The ack floor is the position up to which no acknowledgement is outstanding. In 
 floor, ``delivered`` is the position of the latest delivery, and ``pending`` holds the unacknowledged messages.
 """
 
-from __future__ import annotations
-
 from refjs.core.consumer.pending import PendingSet
 from refjs.core.types.records import SequenceInfo
 from refjs.core.types.units import Seq

@@ -5,8 +5,6 @@ same order as in nats-server, so that both servers report the same error (CON-AP
 consumer reads the stream's configuration but not the stream's state.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Validation of a consumer's acknowledgement, delivery, filter, start and priority settings (CON-CFG)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from string import ascii_letters, digits
 from typing import Final

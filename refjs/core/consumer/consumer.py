@@ -6,8 +6,6 @@ messages. The consumer state machine never reads messages from the stream. The r
 removed messages by calling ``stored`` and ``removed``.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import OrderedDict
 from collections.abc import Iterator

@@ -4,8 +4,6 @@
 the running one would have to discard them all.
 """
 
-from __future__ import annotations
-
 from typing import final
 
 from refjs.core.types.units import Nanos, Seq

@@ -1,7 +1,5 @@
 """The log entries that change a consumer's durable state, and their binary encoding."""
 
-from __future__ import annotations
-
 from typing import Final, assert_never, final
 
 from refjs.core.storage.codec import CorruptData, Reader, Writer

@@ -4,8 +4,6 @@ Adding, acknowledging or expiring a message takes at most logarithmic time in th
 leaves no work for a later call. The cost does not depend on the size of the stream.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Collection, Iterable, Iterator
 from typing import Final, final

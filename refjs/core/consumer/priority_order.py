@@ -5,8 +5,6 @@ which gives its position in the combined order of all queues. The cost of findin
 number of distinct priority options, and not on the number of requests.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections import deque
 from typing import Final, final

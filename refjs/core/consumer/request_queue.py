@@ -5,8 +5,6 @@ again. A ``RequestOrder`` decides which request is served next. This module impl
 ``priority_order`` implements the priority policies.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections import deque
 from heapq import heapify, heappop, heappush

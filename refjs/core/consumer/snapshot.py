@@ -1,7 +1,5 @@
 """The canonical encoding of a consumer's state, used for snapshots, state digests and copies."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Collection
 from typing import Final

@@ -6,8 +6,6 @@ interest or work queue retention creates a durable consumer with the ack policy 
 requested ephemeral consumer.
 """
 
-from __future__ import annotations
-
 from refjs.core.types.config import AckPolicy, ConsumerConfig, Retention, StreamConfig
 
 

@@ -1,7 +1,5 @@
 """Counts a stream's consumers by kind, so that the reports about a stream do not have to visit each consumer."""
 
-from __future__ import annotations
-
 from typing import final
 
 from refjs.core.types.config import ConsumerConfig

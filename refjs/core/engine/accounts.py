@@ -4,8 +4,6 @@ Accounts can be added, changed and removed while the server runs. A component th
 ``AccountWatcher``.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final, Protocol, final
 

@@ -1,7 +1,5 @@
 """The connection details that the server advertises in INFO for each listener (PRO-INF-007)."""
 
-from __future__ import annotations
-
 from dataclasses import field
 from typing import final
 

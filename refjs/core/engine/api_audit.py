@@ -4,8 +4,6 @@ An API request is recorded only if the audit advisory subject has a subscriber. 
 server responds to the API request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """The client details that appear in system events and advisories (EVT-GEN-006)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.account.connection_kind import ConnectionKind, TlsState

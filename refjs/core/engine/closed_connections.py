@@ -1,7 +1,5 @@
 """Records of closed connections and the reasons why they closed, for monitoring (EVT-MON-010)."""
 
-from __future__ import annotations
-
 from collections import deque
 from itertools import islice
 from typing import Final, final

@@ -4,8 +4,6 @@ The broker only reads the state of routes and Raft groups. The server process ma
 manages the Raft groups.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 from typing import final
 

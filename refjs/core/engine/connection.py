@@ -1,7 +1,5 @@
 """The broker's state for a client connection: its options, its subscriptions and its pending output."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

@@ -4,8 +4,6 @@ The name travels with the copies as the name of a queue group that cannot exist,
 server that does not know this convention therefore delivers its copy as before.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 _FIRST_COPY: Final = b" 1"

@@ -1,7 +1,5 @@
 """The common fields at the start of every system event and advisory (EVT-GEN-001)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.types.json_members import Members

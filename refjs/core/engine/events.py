@@ -3,8 +3,6 @@
 The classes for frequent events and effects are designed to be cheap to instantiate (docs/decisions/0005).
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 from typing import final
 

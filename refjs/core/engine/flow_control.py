@@ -5,8 +5,6 @@ A disk, a Raft group, a paused stream and a write buffer each have a backlog. Wh
 A route is never paused, because the acknowledgements that drain a Raft group arrive there too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, final

@@ -8,8 +8,6 @@ their order.
 Mirrors and sources get their copies through this gate too, so they never store a message that its origin can lose.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.account.account import Account

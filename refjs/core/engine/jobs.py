@@ -4,8 +4,6 @@ Unlike the job of a paused stream, such a job has nothing to itself. Anything ca
 looks up each item when it reaches it, and keeps no decision from one step to the next.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 from typing import final

@@ -1,7 +1,5 @@
 """The leaf node settings that the core uses (CFG-LEAF-001)."""
 
-from __future__ import annotations
-
 from typing import final
 
 from refjs.core.account.config import SecurityConfig

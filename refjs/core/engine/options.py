@@ -1,7 +1,5 @@
 """A broker's startup options, as plain values derived from the command line and the configuration file."""
 
-from __future__ import annotations
-
 from dataclasses import field
 from typing import final
 

@@ -1,7 +1,5 @@
 """What the server has sent on one connection, and the other side has not taken yet."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Final, final

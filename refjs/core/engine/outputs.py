@@ -1,7 +1,5 @@
 """The write buffers of a server's connections, and the subjects whose receivers have no room (docs/decisions/0037)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

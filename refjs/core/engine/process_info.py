@@ -3,8 +3,6 @@
 If a broker does not run in a server process, monitoring describes a newly started server on a single-core machine.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 from typing import Protocol, final
 

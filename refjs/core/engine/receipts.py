@@ -5,8 +5,6 @@ through these stages. For a subscriber on another server of the cluster, that se
 question travels behind the messages, because a route keeps their order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import final

@@ -1,7 +1,5 @@
 """The ``Nats-Request-Info`` header, which identifies the requester to an imported service (PRO-ACC-003)."""
 
-from __future__ import annotations
-
 import json
 from typing import Final, final
 

@@ -7,8 +7,6 @@ seeded random generator, so that runs are reproducible. A broker without a ``Cry
 untrusted clients.
 """
 
-from __future__ import annotations
-
 import base64
 from typing import Final, final
 

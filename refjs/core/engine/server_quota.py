@@ -5,8 +5,6 @@ A standalone server also compares the account limits with its own, at startup an
 storage limit is configured, the machine's available memory or disk space is the limit.
 """
 
-from __future__ import annotations
-
 from typing import Final, Protocol, final
 
 from refjs.core.account.config import NO_LIMIT

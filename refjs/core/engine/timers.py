@@ -5,8 +5,6 @@ is moved only when it reaches the top of the heap. Updating heap entries lazily 
 postponed repeatedly and never reached.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from heapq import heapify, heappop, heappush
 from typing import Final, final

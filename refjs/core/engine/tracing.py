@@ -6,8 +6,6 @@ account. A trace shows a single hop to that peer, and the peer's trace shows the
 ``deliver_routed_traced_message`` takes them apart.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from refjs.core.account.account import Account

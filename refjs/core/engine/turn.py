@@ -1,7 +1,5 @@
 """The budget of one turn, which bounds how long the server keeps its other clients waiting (docs/decisions/0030)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """Reports a message that cannot cross a route or a leaf node connection (docs/decisions/0037)."""
 
-from __future__ import annotations
-
 from refjs.core.account.account import Account
 from refjs.core.engine.engine import Engine
 from refjs.core.engine.outputs import list_receivers

@@ -5,8 +5,6 @@ ordinary values and never raise them. An error description can contain placehold
 replaces with values. A test checks that this error table matches the table in docs/spec/errors.md.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from refjs.core.types.json_text import quote

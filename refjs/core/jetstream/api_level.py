@@ -1,7 +1,5 @@
 """Checks for the JetStream API level that a request or a stored configuration requires (STR-API-011, STR-CFG-038)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.stream.entries import Publish, with_body

@@ -1,7 +1,5 @@
 """Decides which requests a full disk must refuse (STR-LIM-014)."""
 
-from __future__ import annotations
-
 from refjs.core.engine.engine import Engine
 from refjs.core.stream.stream import Stream
 from refjs.core.types.config import Compression, StorageKind

@@ -1,7 +1,5 @@
 """The requests that wait for a paused stream, in the order in which they arrived (STR-LIM-015)."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from functools import partial

@@ -5,8 +5,6 @@ the same file. Which checkpoint is needed also depends on the damage that recove
 therefore gets a translation, and the stream then writes a new checkpoint.
 """
 
-from __future__ import annotations
-
 from typing import Final
 from zlib import crc32
 

@@ -4,8 +4,6 @@ Version 0.4.0 changed two rules without a new kind of log entry (``Replica.appli
 not show which rules it had. The entries cannot be applied in advance, because only a leader knows which are committed.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.storage.disk import Disk

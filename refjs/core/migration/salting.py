@@ -4,8 +4,6 @@ Only checksums change, so the conversion needs no encryption key, and every loca
 that was wrong stays wrong. The ordinary recovery therefore finds the same damage as in the old file.
 """
 
-from __future__ import annotations
-
 import re
 from struct import Struct
 from typing import Final

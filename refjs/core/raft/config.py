@@ -3,8 +3,6 @@
 By default, a group uses the same timeouts as nats-server (CLU-MET-004) and follows all of Raft's rules.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 from typing import final
 

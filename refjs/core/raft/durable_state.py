@@ -16,8 +16,6 @@ write at the end of the log was never acknowledged, so it is discarded. If ackno
 log, recovery reports the gap in ``Recovered.damage``.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from dataclasses import field
 from typing import Final, final

@@ -4,8 +4,6 @@ Each server casts at most one vote per term, so at most one candidate wins a ter
 if the candidate's log is at least as up to date as its own, so the winner has every committed entry.
 """
 
-from __future__ import annotations
-
 from refjs.core.raft.durable_state import NOBODY, HardState
 from refjs.core.raft.leader import lead
 from refjs.core.raft.messages import RequestVote, TimeoutNow, VoteReply

@@ -1,7 +1,5 @@
 """Binary encoding of Raft messages, entries and snapshots, for route connections and the log file."""
 
-from __future__ import annotations
-
 from typing import Final, assert_never
 
 from refjs.core.raft.messages import (

@@ -23,8 +23,6 @@ A founding member of a new group has lost no entries, so it keeps its vote even 
 late.
 """
 
-from __future__ import annotations
-
 from refjs.core.raft.durable_state import UNTIL_CAUGHT_UP, HardState
 from refjs.core.raft.messages import (
     AppendAccepted,

@@ -3,8 +3,6 @@
 The leader sends entries only when the application calls ``Raft.ready``, so consecutive proposals are batched.
 """
 
-from __future__ import annotations
-
 from refjs.core.raft.durable_state import NOBODY
 from refjs.core.raft.encoding import encode_members
 from refjs.core.raft.memory_log import UNKNOWN

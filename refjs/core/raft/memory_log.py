@@ -1,7 +1,5 @@
 """The in-memory part of the Raft log, which holds the entries after the last compacted entry (the base)."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.raft.messages import Entry

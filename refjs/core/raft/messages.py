@@ -4,8 +4,6 @@ Every message has a source, a target and a term. Messages may be lost, duplicate
 only on the contents of each message.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 from enum import IntEnum, unique
 from typing import final

@@ -10,8 +10,6 @@ The application must call ``ready()`` once after construction, and ``advance`` w
 A disk error halts the server. A halted server stops sending and processing messages, and ``halted`` holds the reason.
 """
 
-from __future__ import annotations
-
 from typing import assert_never, final
 
 from refjs.core.raft.config import RaftConfig

@@ -7,8 +7,6 @@ has completed. Completing one fsync also completes all earlier fsync requests, b
 durable.
 """
 
-from __future__ import annotations
-
 from typing import final
 
 from refjs.core.raft.messages import Entry, Message, Snapshot

@@ -5,8 +5,6 @@ leader pipelines messages up to a window limit. In *snapshot* mode, the leader s
 needs entries that were compacted.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum, unique
 from typing import final
 

@@ -6,8 +6,6 @@ at most one voter, so any majority of the old membership overlaps any majority o
 count toward a quorum. A new server joins as a learner so that commits do not have to wait for it to catch up.
 """
 
-from __future__ import annotations
-
 from typing import final
 
 from refjs.core.raft.messages import Members, Peers

@@ -5,8 +5,6 @@ therefore sends small chunks and keeps only a few in flight, which leaves bandwi
 acts as a heartbeat. The follower keeps the chunks that it has received, even if other chunks are delayed or lost.
 """
 
-from __future__ import annotations
-
 from typing import final
 
 from refjs.core.raft.messages import InstallSnapshot, Snapshot

@@ -3,8 +3,6 @@
 Raft's rules are functions on this state, defined in the ``election``, ``leader`` and ``follower`` modules.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum, unique
 from typing import final
 

@@ -11,8 +11,6 @@ The question is a pre-vote request for term 0. Every server rejects that request
 These rules apply only with ``guard_empty_votes``, because plain Raft assumes that disks are never lost.
 """
 
-from __future__ import annotations
-
 from refjs.core.raft.durable_state import NOBODY, UNTIL_CAUGHT_UP
 from refjs.core.raft.messages import RequestVote
 from refjs.core.raft.state import State

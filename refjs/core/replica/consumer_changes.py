@@ -1,7 +1,5 @@
 """The log entries that create, update, reset or delete a consumer. Each can depend on the whole stream."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from typing import Protocol
 

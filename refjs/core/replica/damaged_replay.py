@@ -6,8 +6,6 @@ were decided, so the replay applies only those whose effect does not depend on t
 Standalone servers and clusters share this replay. Both record the stream's last sequence after each entry.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import final
 

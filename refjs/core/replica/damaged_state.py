@@ -1,7 +1,5 @@
 """Recovery of a damaged stream that has no copy on another server, using the data that is still readable."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.replica.entries import GroupCodec

@@ -4,8 +4,6 @@ A stream and its consumers share one log (docs/decisions/0003). Because of the s
 of its stream (R12), and every replica makes retention decisions at the same log position.
 """
 
-from __future__ import annotations
-
 from typing import Final, assert_never, final
 
 from refjs.core.consumer.entries import ConsumerEntry, read_consumer_entry, write_consumer_entry

@@ -6,8 +6,6 @@
    repeats this step if the checkpoint asks for it.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator
 

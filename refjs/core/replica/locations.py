@@ -4,8 +4,6 @@ The positions are computed from the sizes of the fields, so they must follow the
 ``stream.entries`` and ``stream.copied``.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.replica.entries import GroupEntry, PublishBatch, Publishes, RestorePart

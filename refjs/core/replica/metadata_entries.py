@@ -1,7 +1,5 @@
 """The entries of the metadata log, which records the streams and the servers that host them (docs/decisions/0003)."""
 
-from __future__ import annotations
-
 from typing import Final, assert_never, final
 
 from refjs.core.storage.codec import CorruptData, Reader, Writer

@@ -8,8 +8,6 @@ The log can also be missing without any fault. If accounts are configured, nats-
 directly in its store directory, and the metadata log of store formats 1 to 4 is such a file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final, final

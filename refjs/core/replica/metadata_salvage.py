@@ -1,7 +1,5 @@
 """Reads what is left of a standalone server's metadata log, before and after any damage (CFG-JS-012)."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.replica.metadata_entries import MetadataCodec, MetaEntry, read_assignments

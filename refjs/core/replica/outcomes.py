@@ -1,7 +1,5 @@
 """The outcomes of applying a group's log entries, in addition to the stream outcomes in ``stream.entries``."""
 
-from __future__ import annotations
-
 from typing import final
 
 from refjs.core.consumer.consumer import Applied, Consumer

@@ -4,8 +4,6 @@ Ordinary compaction tolerates megabytes of unused space, and copies all live dat
 step copies no more than the disk has room for, and deletes the emptied segments before the next step begins.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """Tells the consumers of removed messages, mostly without a call for each pair of a consumer and a message."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

@@ -5,8 +5,6 @@ in a message, and updates the consumers when a pending message is removed. ``rep
 acknowledged messages the stream removes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Final, assert_never, final

@@ -5,8 +5,6 @@ acknowledged it. An interest stream removes a message after every interested con
 consumer is interested, an interest stream does not store the message at all (``Replica.would_retain_subject``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from refjs.core.consumer.consumer import Consumer

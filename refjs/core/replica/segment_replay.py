@@ -1,7 +1,5 @@
 """Replays the entries that a standalone stream's segments hold after its checkpoint, and reports what is lost."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, final

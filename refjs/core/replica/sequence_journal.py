@@ -7,8 +7,6 @@ The journal records the missing facts. It is never fsynced on its own, and a rep
 Each Raft log file has one journal file, which is named by the log's first index.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Callable
 from contextlib import suppress

@@ -10,8 +10,6 @@ only three things:
 Both sides read and write the messages on disk, so their memory does not grow with the size of the stream.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, NamedTuple, final
 

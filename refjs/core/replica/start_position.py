@@ -1,7 +1,5 @@
 """The start position of a new consumer in its stream (CON-POS)."""
 
-from __future__ import annotations
-
 from typing import assert_never
 
 from refjs.core.consumer.consumer import Start, patterns_of

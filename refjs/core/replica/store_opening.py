@@ -5,8 +5,6 @@ No other module imports that package, and a store that has only current files ne
 
 # ruff: noqa: PLC0415 - the migration is imported lazily
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

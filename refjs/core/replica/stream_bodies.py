@@ -1,7 +1,5 @@
 """On-disk storage of a stream's message bodies, either inside their log entries or as separate records."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from struct import Struct

@@ -5,8 +5,6 @@ being copied or removed, it contains an "unfinished" marker file and its content
 "unfinished" marker is never removed before its contents have been read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container
 from contextlib import suppress
 from typing import Final, final

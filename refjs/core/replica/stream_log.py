@@ -11,8 +11,6 @@ messages. The sequence numbers of messages in a damaged part of the log are neve
 sequences for the operator (docs/decisions/0020).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

@@ -4,8 +4,6 @@ The archive holds the stream's state, then its consumers, and then its messages 
 record is the message's subject. A record of zeros marks the end of the archive.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.storage.codec import CorruptData, encode_varint, zigzag_encode

@@ -1,7 +1,5 @@
 """The ``BodyStore`` interface, which stores data that does not fit in memory and retrieves it by location."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from struct import Struct

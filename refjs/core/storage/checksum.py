@@ -1,7 +1,5 @@
 """The CRC-32 of a record's data. zlib-ng, which the server installs, computes it five times as fast as zlib."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from importlib import import_module
 from importlib.util import find_spec

@@ -1,7 +1,5 @@
 """The ``Cipher`` and ``Keyring`` interfaces for encryption at rest."""
 
-from __future__ import annotations
-
 from typing import Protocol, final
 
 

@@ -11,8 +11,6 @@ The binary encoding does not store field names. The code that encodes a record t
 always in the same module. Every record that is written to disk begins with a version number.
 """
 
-from __future__ import annotations
-
 from array import array
 from sys import byteorder, intern
 from typing import Final, final

@@ -5,8 +5,6 @@ the newest one can repair a damaged log. An old log file is kept as a hard link.
 body store (``storage.log_segments``), only the segment's name is kept, so the file does not outlive the segment.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.storage.compressed_disk import CompressedDisk

@@ -6,8 +6,6 @@ shortens the integer by folding its leading bytes into the remaining bytes, whic
 are processed one at a time with a lookup table.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 # All polynomials in this module are bit-reversed: bit 0 is the coefficient of x^31, and bit 31 is the coefficient of

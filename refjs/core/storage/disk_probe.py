@@ -1,7 +1,5 @@
 """Tells an outage of the whole disk from a bad sector in one file."""
 
-from __future__ import annotations
-
 from refjs.core.storage.disk import Disk, DiskError
 from refjs.core.storage.store_format import MARKERS
 

@@ -1,7 +1,5 @@
 """A single-file log with optional encryption. The file name includes the name of the key (see ``storage.cipher``)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import final
 

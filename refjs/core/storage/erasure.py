@@ -5,8 +5,6 @@ one valid record of zeros, so that the file does not look damaged. Erasing a seg
 finish an interrupted erasure.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from typing import Final
 

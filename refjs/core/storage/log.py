@@ -5,8 +5,6 @@ entries immediately, in memory (``LocalLog``) or on disk (``DurableLog``). In a 
 entries through Raft (``cluster.groups.group.GroupLog``). The state machine does not depend on the kind of log.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Protocol, final

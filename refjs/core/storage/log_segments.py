@@ -7,8 +7,6 @@ One entry can hold many messages. The location of a body therefore has the bit `
 record and the position within the record. The record's offset is counted from the end of the file's checkpoint.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

@@ -11,8 +11,6 @@ repair about 1/64 of the input. The parity data ends with padding, so that one l
 parity data and the data that it protects.
 """
 
-from __future__ import annotations
-
 from typing import Final
 from zlib import crc32
 

@@ -1,7 +1,5 @@
 """Reading records from numbered files through a read-ahead cache."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

@@ -12,8 +12,6 @@ is treated as damage. Mistaking a torn write for damage causes only a false alar
 write would lose acknowledged data.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left, bisect_right
 from struct import Struct

@@ -4,8 +4,6 @@ An S2 stream is a sequence of frames: a format identifier, followed by blocks th
 contents. The core reads compressed blocks by itself, but compresses only if its embedder supplies a ``BlockCodec``.
 """
 
-from __future__ import annotations
-
 from typing import Final, Protocol, final
 
 from refjs.core.storage.codec import CorruptData, Reader

@@ -1,7 +1,5 @@
 """Finds the records of a file whose header, and therefore whose salt, may be lost (``storage.records``)."""
 
-from __future__ import annotations
-
 from re import compile as compile_pattern
 from struct import Struct
 from typing import Final, NamedTuple, final

@@ -5,8 +5,6 @@ file is therefore named by a *serial* that grows without limit, and a location h
 around. A serial is skipped if an existing file still has its number. Until the first wrap, both are equal.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.storage.body_store import SEGMENT_SHIFT

@@ -4,8 +4,6 @@ It also tracks where a secure delete must look for copies of a message. A *stray
 hold the same data as a stored message: a refused or repeated publish, or the old record of a message that was moved.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.storage.body_store import SEGMENT_SHIFT

@@ -16,8 +16,6 @@ truncates a record that was torn by a crash. Recovery reports a damaged range of
 the records after the damage.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import deque
 from collections.abc import Callable

@@ -9,8 +9,6 @@ No file of the store is directly in its root directory, because nats-server dele
 See docs/internals/storage.md.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.storage.cipher import WrongKey

@@ -24,8 +24,6 @@ If the log has a cipher, the checkpoint and the data of each record are encrypte
 are not encrypted.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from struct import Struct
 from typing import Final, NamedTuple, final

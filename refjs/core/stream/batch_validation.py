@@ -4,8 +4,6 @@ Each message is checked as if the earlier messages of the batch had been stored.
 causes the whole batch to be rejected.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.errors import table

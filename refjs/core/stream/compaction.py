@@ -4,8 +4,6 @@ Compaction changes only where message bodies and index pages are on disk. Compac
 of the stream. The modules ``replica.stream_log`` and ``cluster.groups.group_bodies`` choose the segment to compact.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.storage.body_store import LostBodyError

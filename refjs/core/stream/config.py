@@ -5,8 +5,6 @@ same order as in nats-server, so that both servers report the same error (STR-CR
 functions in this module depend only on configurations, never on a stream's state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final

@@ -6,8 +6,6 @@ copied message, the later messages are rejected too, so copying never skips a me
 twice is stored only once (P12).
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.storage.codec import Reader, Writer

@@ -5,8 +5,6 @@ publisher. The destination stream ignores, rather than rejects, headers for feat
 destination stream cannot store a copied message yet, the leader pauses copying and retries later.
 """
 
-from __future__ import annotations
-
 from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
 from refjs.core.stream.counter_sources import build_sourced_increment

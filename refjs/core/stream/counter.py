@@ -1,7 +1,5 @@
 """Counters: subjects whose messages hold a running total, changed by increments of any size (STR-CTR, ADR-49)."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

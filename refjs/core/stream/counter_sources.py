@@ -5,8 +5,6 @@ subject. When a new counter value arrives from an origin stream, the aggregated 
 the new value and the previous value from that stream.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

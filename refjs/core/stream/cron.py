@@ -8,8 +8,6 @@ that is skipped when daylight saving time begins. A cron pattern matches twice i
 daylight saving time ends.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

@@ -4,8 +4,6 @@ A server can imitate any release, and can start with another one on the same sto
 headers therefore names its *dialect*, and every replica applies it by that dialect's profile.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.types.config import StreamConfig

@@ -6,8 +6,6 @@ entries, which never decrease. During a restore, the times come from the message
 out of order.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable
 from typing import Final, final

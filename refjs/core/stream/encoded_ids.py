@@ -5,8 +5,6 @@ duplicate window are unchanged since the previous checkpoint, so their encoded b
 contains exactly the same bytes with or without the cache.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from itertools import islice
 from typing import final

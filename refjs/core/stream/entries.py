@@ -5,8 +5,6 @@ every replica and at any time, because the result depends only on the stream's s
 (docs/decisions/0002). ``types.rule_set`` explains the attribute ``rules``.
 """
 
-from __future__ import annotations
-
 from typing import Final, assert_never, final
 
 from refjs.core.errors.table import ApiError

@@ -1,7 +1,5 @@
 """The last sequence of the subject that a publish expects (STR-EXP). A wildcard can take a long search."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

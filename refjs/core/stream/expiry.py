@@ -4,8 +4,6 @@ Messages reach ``max_age`` in sequence order, so a single cursor is enough to fi
 ``max_age`` cursor skips messages that never expire (``Nats-TTL: never``).
 """
 
-from __future__ import annotations
-
 from heapq import heappop, heappush
 from typing import Final, final
 

@@ -6,8 +6,6 @@ stream feature requires another option, the option is enabled automatically, exc
 an error (STR-CFG-039).
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.errors.table import (

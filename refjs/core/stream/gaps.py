@@ -4,8 +4,6 @@ A mirror keeps the sequence numbers of its origin stream, so the gap between two
 large.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from typing import final
 

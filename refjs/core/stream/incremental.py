@@ -1,7 +1,5 @@
 """Walks through a message store, in pieces of a bounded size. The store may change between the pieces."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
 from typing import Final, final

@@ -1,7 +1,5 @@
 """The state of a message store's work that goes on while the store changes: listing deletions and freeing memory."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

@@ -4,8 +4,6 @@ The checkpoint says which sequences a page has and in which segments their bodie
 subject and timestamp. A body in a record of its own has a label with the same information.
 """
 
-from __future__ import annotations
-
 from zlib import crc32
 
 from refjs.core.storage.body_store import LABEL, BodyStore, Survivor

@@ -5,8 +5,6 @@ The order in which stream limits are enforced affects which messages remain. App
 it applies a new configuration.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import Final, assert_never, final
 

@@ -4,8 +4,6 @@ Such a counter refuses increments, reads and backups, because each of them would
 the loss with a deletion or a purge that would have removed the lost message.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.errors.table import MESSAGE_COUNTER_BROKEN, ApiError

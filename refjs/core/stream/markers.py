@@ -1,7 +1,5 @@
 """The headers and timestamps of subject delete markers (STR-SDM)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.stream.entries import Configure, Expire

@@ -10,8 +10,6 @@ Each index page is written to disk twice, and a checkpoint puts the second copy 
 both copies are lost, ``stream.index_rebuild`` finds the messages in their records.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Iterator
 from itertools import islice

@@ -4,8 +4,6 @@ If a stream copies from another stream in the same account, the configurations o
 The ``others`` argument holds the known configurations of the account's streams.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Mapping
 from typing import Final

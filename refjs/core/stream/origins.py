@@ -1,7 +1,5 @@
 """The keys that identify the sources of a stream, and the ``Nats-Stream-Source`` header (STR-SRC-003, STR-SRC-004)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.subject.account_hash import short_hash

@@ -8,8 +8,6 @@ Store formats 1 to 4 stored the rows unchanged. Those pages are recognised becau
 which is not a valid subject ID.
 """
 
-from __future__ import annotations
-
 import zlib
 from struct import Struct
 from typing import Final

@@ -5,8 +5,6 @@ When a message is spilled to disk, its body is written to the ``BodyStore`` and 
 A ``MessageStore`` without a ``BodyStore`` keeps all of its messages in memory.
 """
 
-from __future__ import annotations
-
 from itertools import accumulate, islice, pairwise
 from typing import Final
 

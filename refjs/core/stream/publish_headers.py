@@ -3,8 +3,6 @@
 Publish conditions are parsed from the message's headers, so a log entry does not store the conditions separately.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.stream.expiry import NO_TTL, parse_ttl

@@ -4,8 +4,6 @@ A run may end early: at the end of an index page, or before a message that canno
 The caller then fetches the next message alone. That read loads the next index page, or reports the damage.
 """
 
-from __future__ import annotations
-
 from refjs.core.stream.store import MessageStore
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.units import Seq

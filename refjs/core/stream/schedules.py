@@ -5,8 +5,6 @@ schedule is due, the leader proposes a ``Fire`` entry that includes the next fir
 zone database, because only the leader computes firing times.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.errors import table

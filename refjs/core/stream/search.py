@@ -3,8 +3,6 @@
 A search that can visit many subjects or messages runs in steps (``types.steps``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import islice
 from typing import Final

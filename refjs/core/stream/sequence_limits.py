@@ -1,7 +1,5 @@
 """Limits on how far a stream's sequence may jump, so that it never overflows its 64 bits on disk or on the wire."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.types.units import Seq

@@ -1,7 +1,5 @@
 """The canonical encoding of a stream's state, used for state hashes, for copies, and for replica catch-up."""
 
-from __future__ import annotations
-
 from struct import pack
 
 from refjs.core.storage.body_store import BodyStore

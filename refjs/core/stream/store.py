@@ -12,8 +12,6 @@ Four modules work on the store's attributes directly: ``stream.paging`` moves me
 reads many messages at once.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
 from typing import Final, final

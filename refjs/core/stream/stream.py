@@ -8,8 +8,6 @@ A stream has no reference to its consumers. The caller passes ``wanted`` to indi
 in a message, and calls ``take_removed_messages`` to find out which messages were removed.
 """
 
-from __future__ import annotations
-
 from typing import Final, assert_never, final
 
 from refjs.core.errors import table

@@ -1,7 +1,5 @@
 """Expansion of account hash placeholders, such as ``{{account-hash()}}``, in configured subjects (PRO-ACC-017)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """A fixed list of subject patterns that is matched in a time which does not depend on its length."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.subject.grammar import has_wildcards, is_valid_pattern, matches, patterns_overlap

@@ -4,8 +4,6 @@ A token of the form ``{{name(arguments)}}`` is parsed into a ``Call``. Resolving
 produces either a ``Part`` or an error.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from typing import Final, final

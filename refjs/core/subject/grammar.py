@@ -8,8 +8,6 @@ or more tokens (PRO-SUB-001). Tokens such as ``a*`` and ``>x`` are not wildcards
 dot is the only byte with a special meaning in a subject (PRO-SUB-004).
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.types.units import Subject

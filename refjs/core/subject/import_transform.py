@@ -5,8 +5,6 @@ wildcards, which are numbered from left to right. Either subject of an import ma
 as ``$1`` or ``{{wildcard(1)}}``.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -6,8 +6,6 @@ index. The last token of a subject is stored in its parent node's ``leaves``, so
 ``orders.<id>`` share one node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final, final
 

@@ -11,8 +11,6 @@ entry, so short-lived inboxes do not disturb the cache. Adding or removing a wil
 cache.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.subject.grammar import ANY_REST, ANY_TOKEN, DOT, has_no_empty_tokens, has_wildcards

@@ -3,8 +3,6 @@
 Each part precomputes the positions of the source tokens that it needs, so only ``render_tokens`` runs for each message.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from typing import Final, final

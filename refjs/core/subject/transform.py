@@ -5,8 +5,6 @@ insert the token matched by the source's first ``*``. The other mapping function
 tokens. A final ``>`` inserts the tokens matched by the source's ``>``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, final
 

@@ -7,8 +7,6 @@ asks for them. They are still announced, because 0.4.0 and 0.5.0 do ask.
 See docs/internals/contributing.md.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import Final
 

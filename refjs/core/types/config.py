@@ -5,8 +5,6 @@ table. A configuration object holds the values that apply after the server has f
 ``consumer.config`` validate combinations of values (rules STR-CFG and CON-CFG).
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 from enum import StrEnum, unique
 from typing import Final, final

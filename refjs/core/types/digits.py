@@ -1,7 +1,5 @@
 """Parsing of unsigned integers from client input, which may contain thousands of digits."""
 
-from __future__ import annotations
-
 from typing import Final
 
 U64_MAX: Final = (1 << 64) - 1

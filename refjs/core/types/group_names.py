@@ -3,8 +3,6 @@
 A consumer has no Raft group of its own. It still gets its own name, because tools identify a consumer by that name.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.types.config import StorageKind

@@ -1,7 +1,5 @@
 """The guarantees that refjs gives to applications and that nats-server does not give."""
 
-from __future__ import annotations
-
 from enum import StrEnum, unique
 from typing import Final
 

@@ -4,8 +4,6 @@ Smaller sizes make a few messages take the paths of a large stream, and change n
 tests and the simulator choose other sizes than the defaults. A configuration file cannot.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.lazy_dataclass import dataclass

@@ -3,8 +3,6 @@
 All JSON responses are first written in compact form. Monitoring pages are then indented for human readers.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final, final
 

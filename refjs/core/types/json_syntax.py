@@ -6,8 +6,6 @@ The offset in a syntax error counts bytes and points just past the offending inp
 ``account.claims.claim_fields`` convert the parsed JSON values to typed fields.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final, final
 

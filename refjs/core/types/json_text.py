@@ -5,8 +5,6 @@ The output contains no whitespace between tokens. The escaped characters are ``"
 ``>``, ``&``, U+2028 and U+2029. All other characters are written verbatim.
 """
 
-from __future__ import annotations
-
 from json import JSONEncoder
 from typing import Final
 

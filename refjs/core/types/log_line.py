@@ -1,7 +1,5 @@
 """The log line record through which any component writes to the server log."""
 
-from __future__ import annotations
-
 from enum import StrEnum, unique
 from typing import final
 

@@ -4,8 +4,6 @@
 message (docs/decisions/0005).
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from typing import final
 

@@ -1,7 +1,5 @@
 """The short ID that identifies a server to its cluster peers."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 from string import ascii_lowercase, ascii_uppercase, digits
 from typing import Final

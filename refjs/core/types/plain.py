@@ -4,8 +4,6 @@ Configurations are stored in a different JSON format from the one that the JetSt
 configuration, every field is present, keys are sorted and values are not validated.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import fields
 from enum import StrEnum

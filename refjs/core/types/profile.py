@@ -4,8 +4,6 @@ Each intentional difference between releases has a field in ``Profile``. Other m
 compare version numbers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final, final

@@ -3,8 +3,6 @@
 Printable characters are unchanged. Other characters use Go's shortest escape sequence.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 _SHORT: Final = {

@@ -4,8 +4,6 @@ The state machines fill in the records, and the ``api_json`` package encodes the
 the Unix epoch, and durations are nanoseconds. ``None`` or 0 means "absent" only if the field's documentation says so.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 from typing import Final, final
 

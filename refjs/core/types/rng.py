@@ -5,8 +5,6 @@ generator with such a small state is cheap to copy, snapshot and hash together w
 compiled and interpreted builds generate the same random numbers.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 _MASK: Final = (1 << 64) - 1

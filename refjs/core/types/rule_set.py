@@ -8,8 +8,6 @@ Each kind of entry has one encoding for each rule set that changes its outcome. 
 only if a newer rule can concern it. See docs/internals/contributing.md.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.types.capability import Capabilities, Capability

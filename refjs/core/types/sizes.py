@@ -1,7 +1,5 @@
 """Human-readable formatting of byte sizes."""
 
-from __future__ import annotations
-
 from typing import Final
 
 _UNITS: Final = ("B", "KB", "MB", "GB", "TB", "PB")

@@ -5,8 +5,6 @@ A function whose cost grows with the size of a stream is a generator. It yields 
 has no effect on its result, provided that nothing else changes the stream meanwhile.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Generator, Iterable, Iterator
 from itertools import islice

@@ -5,8 +5,6 @@ use the proleptic Gregorian calendar. The date calculations use 400-year cycles 
 a leap day is the last day of its year.
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from typing import Final, final

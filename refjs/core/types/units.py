@@ -4,8 +4,6 @@ Quantities are plain aliases, and all times and durations are in nanoseconds. Id
 type checker catches mix-ups between them (docs/decisions/0004).
 """
 
-from __future__ import annotations
-
 from typing import Final, NewType
 
 Nanos = int

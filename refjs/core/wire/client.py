@@ -4,8 +4,6 @@ The simulated clients, the conformance runner, the differential tests and the be
 raises ``ProtocolError`` if the server sends bytes that violate the protocol.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.types.digits import parse_u64

@@ -5,8 +5,6 @@ if a key is repeated, its last value is used. A ``null`` value leaves an option 
 a value of the wrong type for a known key is an error. Bytes that are not valid UTF-8 become replacement characters.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """Encoding of the protocol frames that a server sends to its clients (PRO-OPS-007, PRO-OPS-015)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.types.units import Subject

@@ -13,8 +13,6 @@ header value [observed 2.15.1]. Looking up headers by substring search has four 
 - The search for a header continues past an empty line in the header block.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

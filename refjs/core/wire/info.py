@@ -1,7 +1,5 @@
 """The INFO message, which describes the server and the client's connection (PRO-INF-001..006)."""
 
-from __future__ import annotations
-
 import json
 from typing import Final, final
 

@@ -8,8 +8,6 @@ Between calls to ``feed``, the parser buffers either a partial line of up to ``L
 body of up to ``max_payload`` bytes.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final, final
 

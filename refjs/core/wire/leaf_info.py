@@ -5,8 +5,6 @@ leaf node handshake. The second INFO follows a successful CONNECT and contains t
 Fields that are empty, false or 0 are omitted from the JSON.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Final, final
 

@@ -4,8 +4,6 @@ Client operations are created on the hot path, so they are plain final classes w
 fast to instantiate (docs/decisions/0005).
 """
 
-from __future__ import annotations
-
 from typing import final
 
 from refjs.core.types.message import Message

@@ -17,8 +17,6 @@ Between calls to ``feed``, the parser buffers at most one of the following:
 - A parsed operation, such as PING, that is held back until the end of its line arrives.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.types.message import Message

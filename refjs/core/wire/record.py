@@ -4,8 +4,6 @@ JSON keys are case-insensitive, and if a key is repeated, its last value is used
 ``null`` value is treated as absent (PRO-CON-005).
 """
 
-from __future__ import annotations
-
 import json
 from typing import final
 

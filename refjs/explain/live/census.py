@@ -4,8 +4,6 @@ A cluster marks a server as offline only minutes after a crash. Two other signs 
 not answer a request that every server answers, and the leaders of its Raft groups miss its heartbeats.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """Writes the result of an examination for Nagios and for Prometheus. A function returns the text and an exit code."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from typing import Final

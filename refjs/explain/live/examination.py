@@ -1,7 +1,5 @@
 """One examination of a server: optional listening, then the answer to a question or the list of problems."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable

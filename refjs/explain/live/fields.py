@@ -1,7 +1,5 @@
 """Reads the JSON of a server whose release, and even whose implementation, is unknown."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

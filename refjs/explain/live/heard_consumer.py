@@ -1,7 +1,5 @@
 """Turns the overheard acks, pull requests and advisories of one consumer into events. Deliveries are not overheard."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import final
 

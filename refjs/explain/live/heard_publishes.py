@@ -1,7 +1,5 @@
 """Finds out why a stream stored fewer messages than a listener heard. The publish acks are not overheard."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final, final
 

@@ -5,8 +5,6 @@ to subjects on which the server itself listens, and unsubscribes when an advisor
 never subscribes to an inbox or a deliver subject, where interest would start or prolong deliveries.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, final

@@ -1,7 +1,5 @@
 """The facts that a running server's API gives to an ordinary login. Each is requested when a rule first needs it."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator

@@ -1,7 +1,5 @@
 """A stream of a running server, whose consumers and messages are requested when a rule first needs them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cached_property
 from typing import Final, Protocol, final

@@ -4,8 +4,6 @@ A stream or a consumer disappears because a client deletes it, or because its se
 as lost only if all of its servers have restarted, and no advisory has announced its deletion.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field

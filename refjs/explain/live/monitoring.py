@@ -1,7 +1,5 @@
 """Reads the monitoring reports of servers, over HTTP or through the system account."""
 
-from __future__ import annotations
-
 import base64
 import http.client
 import ipaddress

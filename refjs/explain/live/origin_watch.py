@@ -1,7 +1,5 @@
 """Watches mirrors and sources for a few seconds, until each has advanced or has shown that it has nothing to copy."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Answers the web page's requests from one examination, which all browser tabs share."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack, closing

@@ -1,7 +1,5 @@
 """A NATS connection that can send only read requests, at a limited rate."""
 
-from __future__ import annotations
-
 import json
 import re
 import secrets

@@ -4,8 +4,6 @@ A cluster lists a stream or a consumer as missing while it creates or deletes it
 nothing looks healthy for a moment each time that it creates its consumer again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Reads a secret from where a setting of the ``nats`` command says that it is kept. No error quotes a secret."""
 
-from __future__ import annotations
-
 import base64
 import os
 import re

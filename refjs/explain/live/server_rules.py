@@ -1,7 +1,5 @@
 """Turns the account info and the monitoring reports into findings. A test server records the effects instead."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Finds the server and the login in the flags, the environment and the contexts of the ``nats`` command."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

@@ -1,7 +1,5 @@
 """One client connection over TCP, TLS or WebSocket, which may pass through a SOCKS5 proxy."""
 
-from __future__ import annotations
-
 import ipaddress
 import selectors
 import socket

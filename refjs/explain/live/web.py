@@ -3,8 +3,6 @@
 HTTP runs in a background thread. The examination blocks the main thread, where Ctrl-C can interrupt it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import secrets

@@ -1,7 +1,5 @@
 """Builds the server options from the configuration file and the flags, which override the file (CFG-CLI-007)."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from typing import Final

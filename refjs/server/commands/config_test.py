@@ -4,8 +4,6 @@ With ``--test_reload``, ``refjs serve`` also checks whether a running server cou
 without a restart.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.configuration.options import ServerOptions

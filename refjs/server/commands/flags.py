@@ -6,8 +6,6 @@ same syntax as in nats-server. A flag starts with one or two dashes and is writt
 first argument that does not start with a dash.
 """
 
-from __future__ import annotations
-
 import re
 from enum import Enum, unique
 from typing import Final, NamedTuple, final

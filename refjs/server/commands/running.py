@@ -3,8 +3,6 @@
 SIGINT and SIGTERM shut the server down cleanly. SIGQUIT dumps the thread stacks before the shutdown.
 """
 
-from __future__ import annotations
-
 import asyncio
 import faulthandler
 import gc

@@ -1,7 +1,5 @@
 """The ``--signal`` flag, which signals a running server identified by its PID or PID file (CFG-CLI-009)."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

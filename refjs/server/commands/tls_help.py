@@ -1,7 +1,5 @@
 """The output of ``--help_tls``: an example configuration and the supported cipher suites and curves."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.server.settings.tls import CIPHERS, CURVES, INSECURE_CIPHERS

@@ -1,7 +1,5 @@
 """Extracts names and public key pins from certificates. This module is imported only if TLS is in use."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from typing import Final, NamedTuple

@@ -3,8 +3,6 @@
 Each request gets a new parser, because h11 does not support keep-alive for HTTP/1.0.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """Builds a listener's TLS settings. OpenSSL is loaded only if a listener is configured for TLS."""
 
-from __future__ import annotations
-
 from refjs.configuration.options import TlsConfig
 from refjs.server.listen import StartError
 lazy from refjs.server.layers import tls

@@ -4,8 +4,6 @@ Cipher suites use their IANA names, as in nats-server. A setting that OpenSSL ca
 that names the setting.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Callable, Sequence
 from pathlib import Path

@@ -5,8 +5,6 @@ memory buffers instead of the socket, as it does in ``tls_layer``. Memory buffer
 connection close without waiting for the peer's TLS shutdown.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

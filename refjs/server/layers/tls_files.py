@@ -3,8 +3,6 @@
 refjs checks each PEM file before OpenSSL loads it, because OpenSSL's errors do not say which file is invalid or why.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

@@ -6,8 +6,6 @@ shows whether the client is starting a TLS handshake or sending plaintext. If TL
 lets the server distinguish a client that does not use TLS from a failed handshake.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

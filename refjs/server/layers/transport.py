@@ -7,8 +7,6 @@ accepted, and calls ``greet`` when data may be sent. The two calls are separate 
 have to finish in between.
 """
 
-from __future__ import annotations
-
 import asyncio
 from abc import abstractmethod
 from collections.abc import Callable

@@ -4,8 +4,6 @@ The wsproto library handles the upgrade request, framing and masking. WebSocket 
 payloads of all messages form a single byte stream.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from wsproto import ConnectionType, WSConnection

@@ -4,8 +4,6 @@ wsproto does the framing. As in nats-server, message boundaries are ignored, and
 form a single byte stream.
 """
 
-from __future__ import annotations
-
 import struct
 import zlib
 from collections.abc import Callable

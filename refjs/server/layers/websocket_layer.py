@@ -4,8 +4,6 @@ A WebSocket runs over plain TCP, or over TLS after the TLS handshake has complet
 WebSocket connection only after the HTTP upgrade has completed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from http import HTTPStatus

@@ -3,8 +3,6 @@
 The functions in this module perform no I/O. Header names are in lower case, because h11 normalizes them.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import hashlib

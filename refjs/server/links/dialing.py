@@ -1,7 +1,5 @@
 """The parts of dialing that routes and leaf node remotes share: TLS server names and error texts."""
 
-from __future__ import annotations
-
 import ipaddress
 import os
 import socket

@@ -1,7 +1,5 @@
 """Socket handling for inbound leaf node connections and outbound connections to hubs (LEAF-CON-001, 002)."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import final

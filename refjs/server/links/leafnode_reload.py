@@ -3,8 +3,6 @@
 A reload may add, remove or disable remotes, and change the TLS and compression settings for new connections.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Maintains an outbound connection to a hub, including URL selection, credentials and TLS (LEAF-RMT-001)."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import os

@@ -1,7 +1,5 @@
 """Manages the leaf node listener and the outbound connections to hubs (CFG-LEAF-001)."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """Socket handling for inbound and outbound routes between the servers of a cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import sys

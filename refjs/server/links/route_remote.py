@@ -1,7 +1,5 @@
 """Maintains an outbound route to a server that is either configured or discovered through a peer."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from dataclasses import replace

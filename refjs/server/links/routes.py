@@ -3,8 +3,6 @@
 Each server advertises the addresses of its peers, so one configured route is enough to join a cluster.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress

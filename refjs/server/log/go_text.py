@@ -1,7 +1,5 @@
 """Formats values as Go prints them, for the log lines and errors of a configuration reload (CFG-RLD)."""
 
-from __future__ import annotations
-
 from refjs.core.types.units import SECOND, Nanos
 
 

@@ -10,8 +10,6 @@ split into these JSON fields:
 - ``user``: the authenticated user, once known
 """
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Final

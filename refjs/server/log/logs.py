@@ -1,7 +1,5 @@
 """The server log, in nats-server's line format (CFG-CLI-010)."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys

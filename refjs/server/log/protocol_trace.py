@@ -1,7 +1,5 @@
 """The protocol trace (``-V``), which logs each operation in nats-server's format."""
 
-from __future__ import annotations
-
 import json
 import re
 from functools import partial

@@ -4,8 +4,6 @@ JetStream's default limits are computed only once, at startup. Recomputing the s
 because JetStream's own files reduce the free disk space.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final, final

@@ -1,7 +1,5 @@
 """The server's wall clock, in nanoseconds since the Unix epoch. The clock never runs backwards or stops."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Final, final

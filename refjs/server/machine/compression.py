@@ -1,7 +1,5 @@
 """Compresses backups with cramjam, and computes their checksums with google-crc32c (STR-SNAP-004)."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from importlib.util import find_spec
 from typing import Final, final

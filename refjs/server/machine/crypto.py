@@ -1,7 +1,5 @@
 """Cryptography for the core, using bcrypt for passwords and libsodium for signatures (PRO-AUT-002, PRO-AUT-003)."""
 
-from __future__ import annotations
-
 import os
 from importlib.util import find_spec
 from typing import Final, final

@@ -1,7 +1,5 @@
 """Reserves file descriptors for the store, so that connections cannot use them all."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final, final
 

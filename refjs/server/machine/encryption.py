@@ -5,8 +5,6 @@ with HKDF. HKDF also derives a short name for the master key, which identifies t
 key. Nonces are random. The authentication tag of each encrypted chunk also covers the chunk's position in the file.
 """
 
-from __future__ import annotations
-
 import os
 from functools import lru_cache
 from typing import Final, final

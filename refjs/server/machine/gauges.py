@@ -1,7 +1,5 @@
 """Process information for the monitoring endpoints: the configuration, memory usage and CPU usage."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Python's standard library cannot list interface addresses, and resolving the mac
 127.0.0.1. If the server advertised 127.0.0.1, remote clients would try to connect to their own machines.
 """
 
-from __future__ import annotations
-
 import ctypes
 import socket
 import sys

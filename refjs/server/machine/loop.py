@@ -1,7 +1,5 @@
 """Selects the server's event loop: uvloop if it is installed, and asyncio's default loop otherwise."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine
 

@@ -7,8 +7,6 @@ block in use. Asking Python and the C allocator to release their free memory tak
 disconnected.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import gc

@@ -1,7 +1,5 @@
 """A dedicated thread pool for password checks, so that they never delay fsyncs (docs/decisions/0014)."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -1,7 +1,5 @@
 """Measures the free space of a file system."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -6,8 +6,6 @@ refjs treats the store as failed until the process exits. The paths of the files
 store directory. The next process that opens the store rewrites every file whose fsync failed before using the file.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

@@ -1,7 +1,5 @@
 """Keeps a server without TLS from loading OpenSSL."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager

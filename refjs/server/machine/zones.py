@@ -1,7 +1,5 @@
 """Looks up IANA time zones in the system's or Python's time zone database (PRO-AUT-004)."""
 
-from __future__ import annotations
-
 import time
 from typing import Final, final
 

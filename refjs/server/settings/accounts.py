@@ -1,7 +1,5 @@
 """Parses the ``accounts`` block (CFG-TOP-005)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.configuration.values import Value

@@ -1,7 +1,5 @@
 """Parses the addresses of the listeners (CFG-TOP-001, CFG-TOP-009)."""
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

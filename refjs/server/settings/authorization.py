@@ -1,7 +1,5 @@
 """Parses the ``authorization`` block, which defines a token, users or an auth callout (CFG-TOP-003)."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.configuration.values import Value

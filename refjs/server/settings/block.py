@@ -5,8 +5,6 @@ unknown. Parsing continues after an error. All configuration errors are reported
 nats-server's wording (CFG-GRM-006, CFG-GRM-008).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final, assert_never, final

@@ -1,7 +1,5 @@
 """Startup checks for settings that are valid individually but conflict with each other (CFG-CLI-003)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Parses the ``cluster`` block (CFG-CLS-001), including the settings that it shares with the leaf node block."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.configuration.options import ClusterConfig

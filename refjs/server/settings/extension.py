@@ -1,7 +1,5 @@
 """Recognizes a leaf node that nats-server would join to its hub's JetStream, which refjs cannot do (CLU-DOM-003)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.configuration.options import NotServed, ServerOptions

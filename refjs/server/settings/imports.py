@@ -3,8 +3,6 @@
 An error that involves several accounts is reported at the location of the ``accounts`` block.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from refjs.configuration.values import Location

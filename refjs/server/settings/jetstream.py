@@ -1,7 +1,5 @@
 """Parses the ``jetstream`` block (CFG-JS-001, CFG-JS-002)."""
 
-from __future__ import annotations
-
 from dataclasses import field, replace
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """Parses the ``leafnodes`` block (CFG-LEAF-001)."""
 
-from __future__ import annotations
-
 import os
 import re
 from typing import Final

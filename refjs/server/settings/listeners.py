@@ -1,7 +1,5 @@
 """Parses the monitoring and WebSocket settings (CFG-TOP-009, CFG-WS-001)."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from refjs.configuration.options import MonitorConfig, WebSocketConfig

@@ -1,7 +1,5 @@
 """Parses the subject mappings of the server or of an account (CFG-TOP-007)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.configuration.values import Value

@@ -1,7 +1,5 @@
 """Parses the operator mode settings: the trusted operators and the account resolver (CFG-TOP-008)."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

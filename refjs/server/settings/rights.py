@@ -1,7 +1,5 @@
 """Parses a user's publish and subscribe permissions (CFG-TOP-004, PRO-PRM-001)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.configuration.values import Value

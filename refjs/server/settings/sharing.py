@@ -1,7 +1,5 @@
 """Parses the exports and imports of accounts (CFG-TOP-006)."""
 
-from __future__ import annotations
-
 from dataclasses import field
 from typing import Final, NamedTuple, final
 

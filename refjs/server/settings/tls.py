@@ -1,7 +1,5 @@
 """Parses the ``tls`` blocks of listeners and outbound connections (CFG-TOP-010)."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

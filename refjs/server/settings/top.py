@@ -1,7 +1,5 @@
 """Converts a whole configuration file into ``ServerOptions``, reporting all errors at once (CFG-GRM-008)."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from typing import Final

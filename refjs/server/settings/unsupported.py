@@ -4,8 +4,6 @@ A setting stops the start, ``-t`` and a reload if ignoring it could change who g
 setting that ``_TREATMENTS`` calls harmless is ignored, so a setting that is missing from the table is refused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from enum import Enum, unique

@@ -1,7 +1,5 @@
 """Parses server URLs, including their credentials, with the same rules as Go (CFG-LEAF-001, CFG-CLS-001)."""
 
-from __future__ import annotations
-
 import re
 import socket
 from typing import Final, final

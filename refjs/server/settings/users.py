@@ -1,7 +1,5 @@
 """Parses the users of the ``authorization`` block and of accounts (CFG-TOP-004)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -3,8 +3,6 @@
 The check only lists directories, and runs before refjs creates or removes anything in the store.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final

@@ -7,8 +7,6 @@ The move has three steps, and a crash at any point leaves one complete store:
 3. The old files are deleted, and then the list. After a crash, the list proves that the old files are only leftovers.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

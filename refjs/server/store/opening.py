@@ -1,7 +1,5 @@
 """Opens the store directory of a server, unless the server would hide existing streams."""
 
-from __future__ import annotations
-
 import os
 
 from refjs.configuration.options import ServerOptions

@@ -1,7 +1,5 @@
 """The configuration and the data with which the test cluster of each run starts."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """``refjs sim app --exec``: search a command for failures, and report them by test and cause."""
 
-from __future__ import annotations
-
 import shlex
 from argparse import Namespace
 from itertools import count, islice

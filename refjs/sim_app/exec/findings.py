@@ -1,7 +1,5 @@
 """Compares the runs of a command under faults with its runs without faults, and groups the failures."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from typing import final
 

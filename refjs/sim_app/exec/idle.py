@@ -1,7 +1,5 @@
 """Decides when a connection can break without the loss of anything for which the program waits."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """Watches a program's traffic on a test cluster, records it, and injects the faults of a plan."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The faults for one run of a program, and their generator. A plan holds no command, so reading one runs nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import StrEnum, unique
 from hashlib import blake2b

@@ -1,7 +1,5 @@
 """Reads a saved plan of ``refjs sim app --exec``, also in the words of 0.4.0 and 0.5.0."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated, Any, Final, final
 

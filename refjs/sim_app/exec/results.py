@@ -1,7 +1,5 @@
 """Reads the result of each test from the output of ``go test -json`` and from JUnit XML, and finds why one failed."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Sequence

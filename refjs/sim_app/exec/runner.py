@@ -1,7 +1,5 @@
 """Runs a command once, against a new test cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

@@ -1,7 +1,5 @@
 """Runs a command without faults and then with many seeds, shrinks its failures, and measures how often they recur."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from functools import partial
 from http import HTTPStatus

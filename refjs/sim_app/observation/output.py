@@ -1,7 +1,5 @@
 """Makes the lines that an application prints comparable between runs."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Follows an application's pull consumers and watchers, and measures how long each leaves the servers' data unread."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The history records of a user's application."""
 
-from __future__ import annotations
-
 from typing import final
 
 import msgspec

@@ -1,7 +1,5 @@
 """Describes what a search that has found no failure still has to tell."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Decides whether a part of an application has stalled, by comparing a run under faults with runs without them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import Enum, auto, unique
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Selects the few events of a failed run that explain the failure."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from typing import Final

@@ -1,7 +1,5 @@
 """Describes an application's NATS traffic in plain words, for the timeline of a run."""
 
-from __future__ import annotations
-
 import json
 import re
 from base64 import b64decode

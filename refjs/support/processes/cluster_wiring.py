@@ -1,7 +1,5 @@
 """Assigns the ports of a cluster's servers on this machine, and writes the settings that connect them."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Iterable
 from typing import Final, final

@@ -1,7 +1,5 @@
 """Finds free TCP ports for servers that must keep their address across restarts."""
 
-from __future__ import annotations
-
 import secrets
 import socket
 from collections import deque

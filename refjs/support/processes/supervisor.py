@@ -3,8 +3,6 @@
 Each server gets its own process group, so that a signal can also reach the children of a wrapper script.
 """
 
-from __future__ import annotations
-
 import atexit
 import os
 import signal

@@ -1,7 +1,5 @@
 """The acks in a stream's Raft log, which must include every ack that a server has confirmed to a client."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import final
 

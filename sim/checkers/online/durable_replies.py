@@ -3,8 +3,6 @@
 The checker reads what the server receives and sends. It does not ask the server which fsync a reply awaits.
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Iterator, Sequence

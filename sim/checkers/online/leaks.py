@@ -3,8 +3,6 @@
 Clients cannot observe a disk or memory leak until the disk is full or the process runs out of memory.
 """
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Iterator, Mapping
 from types import CodeType, FunctionType, ModuleType

@@ -4,8 +4,6 @@ The files are not opened through the store's own code, which ignores exactly the
 temporary files and compressed files that were never completed.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Iterator, Mapping
 from contextlib import suppress

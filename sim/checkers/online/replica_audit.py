@@ -5,8 +5,6 @@ fails to serialise. This module reads each field of a replica directly. The comp
 if they find a difference.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple, final
 from zlib import crc32

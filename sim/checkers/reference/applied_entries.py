@@ -1,7 +1,5 @@
 """Compares the result of a log entry, and the state after it, with the reference's."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Applies a consumer's log entries to the reference's consumer."""
 
-from __future__ import annotations
-
 from refjs.core.consumer.entries import (
     Acknowledge,
     AcknowledgeEach,

@@ -1,7 +1,5 @@
 """The checkers that read what ``judge`` has recorded: P17, and C8, C10 and C12 for the state of consumers."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Final
 

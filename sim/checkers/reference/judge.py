@@ -4,8 +4,6 @@ The model starts from the leader's state, and then evolves on its own. The compa
 the followers and each restarted server to that leader.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The reference's stream and consumers, with the little that a replay of a log needs beyond the rules."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from dataclasses import replace
 from typing import Final, final

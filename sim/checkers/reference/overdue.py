@@ -1,7 +1,5 @@
 """Finds the timers of a stream that should have fired. No entry shows that a leader has failed to propose one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from refjs.core.types.units import Nanos, Seq

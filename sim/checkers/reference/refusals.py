@@ -3,8 +3,6 @@
 A request that the reference refuses changes nothing. If one succeeds, the model has changed and must start again.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Any, Final, Literal
 

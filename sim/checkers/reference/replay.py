@@ -1,7 +1,5 @@
 """Applies a stream's log entries to the reference, and returns the result that a replica must have."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import assert_never, final
 

@@ -3,8 +3,6 @@
 The server's own decoders are not used, so that a request that they misread is a difference too.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, NamedTuple, final
 
 import msgspec

@@ -1,7 +1,5 @@
 """Finds the request and the model behind each message that a server makes, and has it judged."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Compares the responses to reads with what the model holds at the moment at which the server makes them."""
 
-from __future__ import annotations
-
 from base64 import b64decode
 from collections.abc import Iterator
 from dataclasses import replace

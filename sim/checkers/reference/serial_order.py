@@ -4,8 +4,6 @@ The reference applies the log in order, so each request must be one entry, and n
 This module knows nothing of how the server makes requests wait.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import final
 

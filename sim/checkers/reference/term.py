@@ -1,7 +1,5 @@
 """What the judge knows of a stream while one server leads it."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """A client that writes as fast as its socket allows, and reads as slowly as it is told to."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, final
 

@@ -1,7 +1,5 @@
 """Plays one situation of flow control, and records what it has found."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, final
 

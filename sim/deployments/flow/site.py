@@ -1,7 +1,5 @@
 """A hub with a replicated stream, and a leaf node with a stream of its own, all with small limits."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Generator
 from dataclasses import replace

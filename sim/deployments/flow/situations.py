@@ -4,8 +4,6 @@ The rules are those of docs/decisions/0037: a slow party delays only the request
 progress stays open, and a server holds only so much for one connection.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any, Final

@@ -5,8 +5,6 @@ shares. If a leaf server moves to another hub server while a message is delayed 
 arrive over both the old and the new connection.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import NamedTuple, final
 

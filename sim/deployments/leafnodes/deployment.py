@@ -1,7 +1,5 @@
 """A hub cluster, a leaf cluster and standalone leaf nodes, whose clients subscribe and publish at random."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """The part of a deployment of ``SiteServer`` objects that faults use."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

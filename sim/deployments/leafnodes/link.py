@@ -1,7 +1,5 @@
 """A leaf node connection between two brokers in virtual time, which an experiment can cut and restore."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.engine.events import HubReached, LeafOpened, LeafReceived

@@ -1,7 +1,5 @@
 """Simulated servers that have routes within their own cluster, and leaf node connections to another cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Final, final

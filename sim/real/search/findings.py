@@ -4,8 +4,6 @@ A play takes about a minute and fails only some of the time. The shrinker theref
 treats a passing play as weak evidence: the next pass tries that removal again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, final

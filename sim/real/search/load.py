@@ -1,7 +1,5 @@
 """Measures how busy the machine is, so that a search starts another cluster only if there is room for it."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final, final

@@ -1,7 +1,5 @@
 """Divides a search's clusters between new plans and the investigation of failures."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The work that a search gives to its worker processes: playing plans and running scripts."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import sys

@@ -1,7 +1,5 @@
 """Reads and writes campaign results as Parquet files. Requires the ``campaign`` extra."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

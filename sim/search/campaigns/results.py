@@ -4,8 +4,6 @@ Each row is written as soon as its run finishes, so an interrupted campaign lose
 not support appending, so new rows go to a JSON Lines file with the suffix ``.part`` until the campaign ends.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from hashlib import sha256
 from importlib import import_module

@@ -1,7 +1,5 @@
 """Runs one scenario with many seeds. Runs are independent, so each goes to the next idle worker."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterable
 from functools import partial
 

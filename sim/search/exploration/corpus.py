@@ -4,8 +4,6 @@
 YAML files next to ``plans.jsonl``.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from pathlib import Path

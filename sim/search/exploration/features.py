@@ -6,8 +6,6 @@ features record the order of events in a Raft group, such as the kind of log ent
 The coverage feature strings are stored in saved fuzzing corpora.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence

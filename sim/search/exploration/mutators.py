@@ -1,7 +1,5 @@
 """Mutators that make small changes to a plan's faults, clients or configuration, or combine two plans."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Final

@@ -4,8 +4,6 @@
 no code object, so they cannot be measured.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from collections.abc import Container, Iterator

@@ -1,7 +1,5 @@
 """The fuzzing loop, which mutates the plans that added coverage and shrinks the failures."""
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence

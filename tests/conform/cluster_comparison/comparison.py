@@ -4,8 +4,6 @@ The cluster under test goes first. Where the rules leave a choice of servers or 
 choice. A choice that the rules forbid cannot be followed, and so appears as a difference.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, final

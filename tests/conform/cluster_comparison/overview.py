@@ -1,7 +1,5 @@
 """Summarises the state of a cluster of cores, from which the roles in actions are resolved."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple, final
 

@@ -3,8 +3,6 @@
 Leaders are compared by their role. Times, counters of requests and the names of Raft groups are not compared.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, final

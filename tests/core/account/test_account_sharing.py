@@ -4,8 +4,6 @@ Random accounts are compared with a naive model, which applies the rules literal
 message. The model has no index or cache, and shares only subject matching with the server.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Any JWT is either parsed or refused, and no claims or service responses can harm the server."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from typing import Final

@@ -1,7 +1,5 @@
 """Compiled and cached permissions agree with a naive scan of the allow and deny lists."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Import transforms map subjects between the exporting and the importing account, in both directions."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import HealthCheck, assume, given, settings
 from hypothesis import strategies as st

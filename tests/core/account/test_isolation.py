@@ -1,7 +1,5 @@
 """Accounts are isolated: no message crosses between them, whoever publishes it (PRO-ACC-001)."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 import pytest

@@ -1,7 +1,5 @@
 """JWT parsing: a correctly signed token is read, and any other token is rejected with a reason."""
 
-from __future__ import annotations
-
 import base64
 import json
 

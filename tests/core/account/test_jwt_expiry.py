@@ -1,7 +1,5 @@
 """No connection outlives the JWT of its user or its account, whenever it logs in."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

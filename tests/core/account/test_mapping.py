@@ -1,7 +1,5 @@
 """Account subject mappings: how a message's destination is chosen, and which mappings are invalid."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """NKeys survive encoding and decoding, match the official library, and have a checksum that detects typos."""
 
-from __future__ import annotations
-
 import nkeys  # type: ignore[import-untyped]  # it has no annotations
 import pytest
 from hypothesis import given

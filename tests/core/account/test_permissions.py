@@ -1,7 +1,5 @@
 """Compiled permissions: the cost of tracking allowed reply subjects, and wildcards in subscribe permissions."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.account.config import Permissions, ResponseRule, SubjectRule

@@ -1,7 +1,5 @@
 """An account's routes match its subscriptions, whatever has been cached."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule

@@ -1,7 +1,5 @@
 """Import authorization in the cases where the exports could be interpreted in more than one way."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.account.config import AccountConfig, ServiceExport, ServiceImport, StreamExport, StreamImport

@@ -1,7 +1,5 @@
 """The JSON reader accepts what the standard library accepts, and refuses everything else with an error message."""
 
-from __future__ import annotations
-
 import json
 
 from hypothesis import given

@@ -1,7 +1,5 @@
 """Decoding of API requests, and how it differs between releases."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.api_json.consumer_requests import decode_consumer_create, decode_consumer_pause

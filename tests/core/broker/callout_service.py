@@ -1,7 +1,5 @@
 """An auth callout service, and the responses that it signs."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

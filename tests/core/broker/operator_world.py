@@ -1,7 +1,5 @@
 """An operator-mode server in virtual time, with its operator and with clients that present JWTs."""
 
-from __future__ import annotations
-
 import json
 from typing import final
 

@@ -1,7 +1,5 @@
 """Accounts are added, changed and removed at run time, and their stored data is kept while they are absent."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

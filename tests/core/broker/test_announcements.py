@@ -1,7 +1,5 @@
 """When clients receive updated connect URLs."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.engine.announcement import Announcement

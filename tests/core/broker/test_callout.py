@@ -1,7 +1,5 @@
 """Auth callout: what the service receives, and which of its responses are accepted."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """An import in an account JWT works only while the exporter's claims and the importer's activation allow it."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.account.external_services import MemoryClaims

@@ -1,7 +1,5 @@
 """The server keeps little more of a closed connection than the monitoring endpoints show."""
 
-from __future__ import annotations
-
 import gc
 import json
 import tracemalloc

@@ -1,7 +1,5 @@
 """With the default options, a standalone server reports a change only after a background fsync has covered it."""
 
-from __future__ import annotations
-
 import json
 from typing import final
 

@@ -1,7 +1,5 @@
 """When a client with very many subscriptions disconnects, removing them does not block other clients."""
 
-from __future__ import annotations
-
 from refjs.core.engine.options import BrokerOptions
 from refjs.testing.virtual import VirtualServer
 

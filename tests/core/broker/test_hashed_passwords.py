@@ -1,7 +1,5 @@
 """A slow password check delays only the client that sent the password (PRO-AUT-002)."""
 
-from __future__ import annotations
-
 import bcrypt
 import pytest
 

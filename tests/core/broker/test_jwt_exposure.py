@@ -1,7 +1,5 @@
 """A user's JWT appears only where nats-server shows it, because a bearer JWT is enough to log in."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.testing.identities import JETSTREAM, UNLIMITED

@@ -1,7 +1,5 @@
 """A reload's cost is proportional to what changed, and revoked permissions apply at once however many there are."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Leaf nodes in operator mode are authenticated by a JWT, and are disconnected when it is no longer valid."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """A hub is unaffected by a leaf node that sends garbage."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Services and accounts across a leaf node link: JetStream domains, mappings and the system account."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.account.config import (

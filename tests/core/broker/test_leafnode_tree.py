@@ -1,7 +1,5 @@
 """To their clients, brokers that leaf node connections join into a tree behave like one server."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 import pytest

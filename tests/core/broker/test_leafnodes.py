@@ -1,7 +1,5 @@
 """Leaf nodes: which interest and messages cross a link between two brokers."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import permutations
 

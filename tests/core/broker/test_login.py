@@ -1,7 +1,5 @@
 """Client login: CONNECT must come first and in time, and operations wait until the login is decided."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig

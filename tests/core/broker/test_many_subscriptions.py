@@ -1,7 +1,5 @@
 """For a client with very many subscriptions, adding and removing each one has a constant cost."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.testing.virtual import VirtualClient, VirtualServer

@@ -1,7 +1,5 @@
 """Monitoring endpoints and events that can be tested without a real server."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

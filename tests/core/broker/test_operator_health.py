@@ -1,7 +1,5 @@
 """The health check can require a trusted operator whose JWT has not expired."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Operator mode: which claims admit a user, with which permissions, and for how long."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

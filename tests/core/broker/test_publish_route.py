@@ -1,7 +1,5 @@
 """How many source files someone must read to follow one publish."""
 
-from __future__ import annotations
-
 from tests.compiled_core import needs_interpreted_core
 from tests.support.publish_route import publish_alone, publish_to_three
 

@@ -1,7 +1,5 @@
 """Secrets come from the cryptography library if there is one, and otherwise from the seeded generator."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 

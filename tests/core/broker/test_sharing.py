@@ -1,7 +1,5 @@
 """Exports and imports on a running server, as the configuration changes and as importers and requesters leave."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -3,8 +3,6 @@
 The expected protocol lines were observed on nats-server 2.15.1.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.account.config import (

@@ -1,7 +1,5 @@
 """Timers: the order in which they fire, and the release of those that will never fire."""
 
-from __future__ import annotations
-
 import gc
 import weakref
 

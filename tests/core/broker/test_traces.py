@@ -1,7 +1,5 @@
 """Message tracing: the destinations to which a trace may be sent."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """A replicated stream, and the accounts that administer it."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The accounts that receive a cluster's advisories."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig

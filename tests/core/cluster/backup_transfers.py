@@ -1,7 +1,5 @@
 """Downloads a backup from a cluster, and uploads it again."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from refjs.core.types.units import SECOND

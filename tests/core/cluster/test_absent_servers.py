@@ -1,7 +1,5 @@
 """What a cluster answers while servers are down or cut off, and that a refused request has no effect."""
 
-from __future__ import annotations
-
 import json
 from random import Random
 from typing import Any

@@ -1,7 +1,5 @@
 """Accounts are as isolated in a cluster as on one server, and their limits cover data on all servers."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

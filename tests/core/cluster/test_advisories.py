@@ -1,7 +1,5 @@
 """Leader election, quorum loss and API limit advisories, as sent to the affected account and the system account."""
 
-from __future__ import annotations
-
 import json
 from itertools import pairwise
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Large publishes cost a cluster bounded memory, and disk writes in proportion to their size."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Final

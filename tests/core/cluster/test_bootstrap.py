@@ -1,7 +1,5 @@
 """Which servers bootstrap a cluster, and which servers are incompatible."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

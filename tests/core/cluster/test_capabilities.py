@@ -1,7 +1,5 @@
 """Servers announce their capabilities, and all members of a cluster follow the same rules."""
 
-from __future__ import annotations
-
 import json
 from typing import get_args
 

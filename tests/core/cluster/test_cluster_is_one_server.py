@@ -3,8 +3,6 @@
 ``REFJS_GROUP_TRACES`` is the number of traces of each kind (default 64), and ``REFJS_TRACE_SEED`` chooses them.
 """
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from collections.abc import Mapping, Sequence

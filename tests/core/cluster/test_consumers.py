@@ -1,7 +1,5 @@
 """Consumers of replicated streams are served by the stream's leader, reachable from any server, and fail over."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """Mirrors and sources of replicated streams: the leader copies, and the next leader resumes where it stopped."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64decode
 from typing import Final

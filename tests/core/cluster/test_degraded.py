@@ -1,7 +1,5 @@
 """A cluster serves requests while it is seconds old, and while a server is down, in lame duck mode or removed."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final
 

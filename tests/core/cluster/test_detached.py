@@ -1,7 +1,5 @@
 """A cluster member that is started as a standalone server serves its single-replica streams, and rejoins with them."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

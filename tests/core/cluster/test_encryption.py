@@ -1,7 +1,5 @@
 """A cluster's stored data is readable only with its key, and remains readable after the key is changed."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

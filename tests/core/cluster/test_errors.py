@@ -1,7 +1,5 @@
 """Errors that only a cluster returns, each checked against the catalogue's status, code and text."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Fast batches on a replicated stream, where messages are committed shortly after they arrive."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.types.units import SECOND

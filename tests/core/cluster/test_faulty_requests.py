@@ -1,7 +1,5 @@
 """A cluster refuses faulty requests as nats-server 2.15.4 does, and a refused request changes nothing."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

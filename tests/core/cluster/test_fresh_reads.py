@@ -1,7 +1,5 @@
 """A replica answers a get only if no newer write can have been acknowledged."""
 
-from __future__ import annotations
-
 import base64
 import json
 from dataclasses import replace

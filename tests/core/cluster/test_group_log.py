@@ -1,7 +1,5 @@
 """The log of a replicated group."""
 
-from __future__ import annotations
-
 from refjs.core.cluster.groups.group import Group, GroupLog
 from refjs.core.engine.options import FlowLimits
 from refjs.core.raft.config import RaftConfig, RaftRules

@@ -1,7 +1,5 @@
 """While the leadership of a stream or of the meta group moves, every request is served exactly once."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """A hub's message passes the imports and mappings of a leaf cluster once, although every leaf server has a link."""
 
-from __future__ import annotations
-
 from itertools import product
 from typing import Final
 

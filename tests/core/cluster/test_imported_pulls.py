@@ -1,7 +1,5 @@
 """A pull request that came through a service import waits only as long as its client listens."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

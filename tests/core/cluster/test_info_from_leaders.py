@@ -1,7 +1,5 @@
 """The server that handles a request gathers the information that only the stream leaders have."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.types.units import SECOND

@@ -1,7 +1,5 @@
 """Subscription interest between servers: message routing, and recovery from lost interest updates."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.account.account import Account

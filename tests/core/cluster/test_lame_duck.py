@@ -1,7 +1,5 @@
 """A clustered server in lame duck mode stays connected for its clients, and hands over its leaderships."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.engine.announcement import Announcement

@@ -1,7 +1,5 @@
 """A cluster as a hub and as a leaf: which interest and which messages cross each leaf node connection."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from typing import Final

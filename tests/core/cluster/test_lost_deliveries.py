@@ -3,8 +3,6 @@
 ``tests/sim/mutants/test_deliveries.py`` draws such stops at random.
 """
 
-from __future__ import annotations
-
 from itertools import count
 from typing import Final
 

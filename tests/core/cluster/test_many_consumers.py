@@ -1,7 +1,5 @@
 """Clients get the usual results while a server stops, hands over or reports many consumers over several turns."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

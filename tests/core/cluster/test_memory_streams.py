@@ -1,7 +1,5 @@
 """A memory stream with one replica keeps its messages off the disk, and can still be scaled and moved."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from random import Random

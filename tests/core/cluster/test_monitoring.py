@@ -1,7 +1,5 @@
 """A cluster gives operators' tools the monitoring data and the API responses that they get from nats-server."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final
 

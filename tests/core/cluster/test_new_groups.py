@@ -1,7 +1,5 @@
 """A new stream or replica starts quickly, although its servers learn of it at different times."""
 
-from __future__ import annotations
-
 import json
 from functools import partial
 

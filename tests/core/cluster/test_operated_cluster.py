@@ -4,8 +4,6 @@ A leader's proposals are still applied after it has stepped down or after their 
 arrive faster than the group commits them, and the leader's messages are often dropped.
 """
 
-from __future__ import annotations
-
 import json
 from random import Random
 from typing import Final

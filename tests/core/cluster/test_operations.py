@@ -1,7 +1,5 @@
 """Administrative operations on a cluster under load take effect and lose no acknowledged message."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

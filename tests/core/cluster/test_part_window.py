@@ -1,7 +1,5 @@
 """The window of snapshot parts fills a long link in a few round trips, and never floods a slow one."""
 
-from __future__ import annotations
-
 from collections import deque
 
 import pytest

@@ -1,7 +1,5 @@
 """An account has JetStream on only some servers of a cluster, as during a rolling configuration reload."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

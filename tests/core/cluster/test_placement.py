@@ -1,7 +1,5 @@
 """How servers are chosen for a stream, and the error if there are too few."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.cluster.placement import Candidate, Spread, choose, unique_tag_of

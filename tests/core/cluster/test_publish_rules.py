@@ -1,7 +1,5 @@
 """A replicated stream answers a publish as a stream on a standalone server does (docs/lists/differences.md)."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

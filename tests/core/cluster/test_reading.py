@@ -1,7 +1,5 @@
 """Reads through any server of a cluster get exactly one response."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """A replica finishes reclaiming disk space, however large its snapshots are."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.control.core_state import list_stream_hosts

@@ -1,7 +1,5 @@
 """A replica's health changes as the table in ``docs/internals/storage.md`` says."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

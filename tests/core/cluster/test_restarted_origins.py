@@ -1,7 +1,5 @@
 """A mirror or a source copies every new message of an origin that has started its sequences again (STR-SRC-015)."""
 
-from __future__ import annotations
-
 import base64
 from typing import Final
 

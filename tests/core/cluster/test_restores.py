@@ -1,7 +1,5 @@
 """Restoring a stream into a cluster works through any server, and is atomic even if servers fail."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

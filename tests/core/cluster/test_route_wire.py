@@ -1,7 +1,5 @@
 """The route parser reads what the encoder writes, however it is split, and survives any other input."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

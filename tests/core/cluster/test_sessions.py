@@ -1,7 +1,5 @@
 """Waiting pull requests, pinned clients and fast batches across a change of the stream's leader."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from random import Random

@@ -1,7 +1,5 @@
 """Exports and imports in a cluster: messages that cross accounts also cross servers."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.account.config import (

@@ -1,7 +1,5 @@
 """Log compaction: the data written for snapshots stays proportional to what clients publish."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Counters and client details that must be right although a message crosses a route."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

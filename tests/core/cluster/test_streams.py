@@ -1,7 +1,5 @@
 """Replicated streams: what the clients of any server see, and what each server stores."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable

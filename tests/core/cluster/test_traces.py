@@ -1,7 +1,5 @@
 """Message tracing across routes and leaf node connections."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The work that a server does in one turn, and the unnecessary work that it avoids."""
 
-from __future__ import annotations
-
 from refjs.core.cluster.routes.events import PeerReceived, SendPeer, SyncsDone
 from refjs.core.cluster.routes.messages import GroupMessage
 from refjs.core.engine.events import SyncDisk

@@ -1,7 +1,5 @@
 """A consumer in a given state, and its deliveries."""
 
-from __future__ import annotations
-
 from refjs.core.consumer.consumer import Consumer, Start
 from refjs.core.consumer.entries import Deliver
 from refjs.core.types.config import AckPolicy, ConsumerConfig

@@ -1,7 +1,5 @@
 """Which messages an ack settles, and when it updates the ack floor's ``last_active`` (CON-ACK)."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

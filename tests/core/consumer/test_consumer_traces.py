@@ -1,7 +1,5 @@
 """refjs completes any trace of consumer operations and keeps its invariants (C1 to C9)."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

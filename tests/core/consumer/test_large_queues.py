@@ -1,7 +1,5 @@
 """With thousands of entries, the pending set and the pull queue match naive models and use bounded memory."""
 
-from __future__ import annotations
-
 from collections.abc import Sized
 from dataclasses import dataclass
 from random import Random

@@ -1,7 +1,5 @@
 """Pull requests get as many messages and bytes as they asked for, and get none if their inbox has no interest."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from random import Random
 

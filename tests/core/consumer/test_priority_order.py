@@ -1,7 +1,5 @@
 """Priority groups serve pull requests in the same order as a linear scan of a plain list (CON-PRI)."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule

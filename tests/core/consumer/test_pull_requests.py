@@ -1,7 +1,5 @@
 """Pull requests: the statuses of rejected requests, and which requests may wait."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """How a consumer handles the removal of a message from its stream (CON-PRG)."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.consumer.consumer import Consumer

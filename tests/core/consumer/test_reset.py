@@ -1,7 +1,5 @@
 """A consumer reset starts delivery afresh, whatever was in flight (CON-RST)."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.consumer.consumer import Applied, Consumer, Start

@@ -1,7 +1,5 @@
 """A consumer does not depend on where its stream starts, and a new configuration applies to earlier deliveries."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

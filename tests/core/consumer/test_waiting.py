@@ -1,7 +1,5 @@
 """The pull queue, the pending set and the timers behave like naive lists and dicts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """The error table matches the catalogue row by row."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A client that sends requests about one stream."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final
 

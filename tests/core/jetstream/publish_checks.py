@@ -5,8 +5,6 @@ no message is removed from the stream. If a subject's newest message were delete
 last sequence could both succeed legitimately.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

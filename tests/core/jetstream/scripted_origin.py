@@ -1,7 +1,5 @@
 """A client that plays the origin of a mirror or source."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Account usage, offline streams and bursts of requests in the JetStream API."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

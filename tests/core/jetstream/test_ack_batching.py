@@ -1,7 +1,5 @@
 """Acks that arrive together share one log entry. Clients cannot tell, because later requests see their effect."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Which ack, flow control and direct get subjects the server accepts, and which have no responders."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.engine.options import BrokerOptions

@@ -1,7 +1,5 @@
 """Parsing of backups, whose contents may be arbitrary."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

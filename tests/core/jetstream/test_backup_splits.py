@@ -1,7 +1,5 @@
 """A backup restores everything in a stream, however its bytes are split."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

@@ -1,7 +1,5 @@
 """Backups and restores through the API, in virtual time: flow control windows, timeouts and advisories."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

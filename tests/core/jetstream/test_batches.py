@@ -1,7 +1,5 @@
 """Timeouts, limits and errors of atomic batches, in virtual time."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

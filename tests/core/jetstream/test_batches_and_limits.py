@@ -1,7 +1,5 @@
 """The storage limits of an account or a server also apply to messages in batches."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Final

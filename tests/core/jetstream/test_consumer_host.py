@@ -1,7 +1,5 @@
 """A consumer on a server: extreme numbers from clients, start positions, and the detection of new subscribers."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The lifecycle of consumers: restarts, inactivity and pauses, in virtual time."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Final

@@ -1,7 +1,5 @@
 """Mirrors and sources across a leaf node link that breaks, between servers that restart (P12)."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """refjs avoids wrong results that nats-server has, and an imitated release keeps them."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A pull consumer that omits the pass after a delivery sends the same bytes as one that makes that pass."""
 
-from __future__ import annotations
-
 import json
 from random import Random
 from typing import Final

@@ -1,7 +1,5 @@
 """A consumer that takes its messages in runs sends the same bytes as one that takes them one by one."""
 
-from __future__ import annotations
-
 import json
 from random import Random
 from typing import Final

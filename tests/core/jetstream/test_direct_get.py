@@ -1,7 +1,5 @@
 """Batched direct get requests, and how much of their responses is sent at once."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.types.units import MILLISECOND

@@ -1,7 +1,5 @@
 """A removed message does not stay in memory, whatever the reason for its removal."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Callable

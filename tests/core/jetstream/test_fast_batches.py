@@ -1,7 +1,5 @@
 """The acks of a fast batch with missing, duplicate or rejected messages, in virtual time."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Final

@@ -1,7 +1,5 @@
 """Rules for which random traces revealed differences from nats-server 2.15.4. Each test uses the shrunk trace."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """Stored messages stay in their stream while the write buffer of their receiver is full."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

@@ -1,7 +1,5 @@
 """A mirror or a source with one replica requests a damaged message from its origin again (STR-SRC-016)."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Without a configured size, JetStream is limited to the machine's capacity, so it never fills the disk."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Timestamps of messages and their expiry by max_age, in virtual time."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

@@ -1,7 +1,5 @@
 """A loop of internal messages continues over many turns, and clients are served in between."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

@@ -1,7 +1,5 @@
 """The metadata log of a standalone server is compacted, so it holds the current state and not the whole history."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 import pytest

@@ -1,7 +1,5 @@
 """A paused consumer resumes automatically, in virtual time."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The position of a mirror or source in its origin after a restore."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.replica.entries import GroupCodec, RestorePart

@@ -1,7 +1,5 @@
 """Messages that arrive together share one log entry. Clients cannot tell, because each is checked in order."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

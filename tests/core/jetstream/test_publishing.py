@@ -1,7 +1,5 @@
 """With concurrent publishers, a broker keeps order, expected-sequence checks and atomic batches (P5, P7, P10)."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64decode
 

@@ -1,7 +1,5 @@
 """Pull requests are served as in ``refjs.reference.pull``, under every priority policy and while paused."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from typing import Final

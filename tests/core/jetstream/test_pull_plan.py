@@ -1,7 +1,5 @@
 """Without a server, ``pull_plan.plan`` decides like ``refjs.reference.pull`` for the same requests and messages."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import permutations, product
 

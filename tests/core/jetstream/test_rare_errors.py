@@ -1,7 +1,5 @@
 """Errors that need a special configuration, such as a missing tier or a limit on the number of fast batches."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Behaviour that nats-server 2.15.3 and 2.15.4 changed, under the profile of each release."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Replay at the original speed, in virtual time."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

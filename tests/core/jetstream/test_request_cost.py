@@ -4,8 +4,6 @@ Each test runs the same requests with few and with many others present. A loop o
 executed line for each of them.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """The effect of a rollup on consumers."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.wire import client as wire

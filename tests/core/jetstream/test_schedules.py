@@ -1,7 +1,5 @@
 """Message schedules in virtual time: firing times, missed firings and restarts."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64decode
 from typing import Final, final

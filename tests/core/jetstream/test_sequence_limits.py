@@ -1,7 +1,5 @@
 """Sequences and times at the limits of their integer types."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

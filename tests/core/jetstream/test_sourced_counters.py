@@ -1,7 +1,5 @@
 """A source adds to a counter's total only after a large removal has finished (STR-LIM-015)."""
 
-from __future__ import annotations
-
 import base64
 import json
 

@@ -1,7 +1,5 @@
 """How a mirror or source requests messages from its origin and handles the responses. A client acts as the origin."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Final

@@ -1,7 +1,5 @@
 """The space that a standalone server promises to accounts and streams. The results were observed on 2.15.4."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import pytest

@@ -1,7 +1,5 @@
 """Stream rules that concern consumers, time, and bursts of publishes."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.types.time_text import format_time

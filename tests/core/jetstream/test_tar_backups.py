@@ -1,7 +1,5 @@
 """The backups of nats-server before 2.15 restore, and a damaged or hostile backup of any format leaves nothing."""
 
-from __future__ import annotations
-
 import io
 import json
 import struct

@@ -1,7 +1,5 @@
 """Each stored message is later than the one before it, so a time identifies a position in a stream."""
 
-from __future__ import annotations
-
 import json
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """Cases in which random traces showed a difference from nats-server."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.conform.traces.builder import TraceBuilder

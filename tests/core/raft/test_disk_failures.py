@@ -1,7 +1,5 @@
 """A server whose disk fails halts or is repaired by its peers, and never votes with a hole in its log."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

@@ -1,7 +1,5 @@
 """A follower's divergent log is repaired, wherever the leader's log was compacted (paper 5.3 and 7)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Leader election (paper 5.2 and 5.4.1, thesis 4.2.3 and 9.6)."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.raft.config import RaftConfig, RaftRules

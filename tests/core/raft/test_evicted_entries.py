@@ -1,7 +1,5 @@
 """A leader reads evicted entries from its disk, and a follower recovers a lost state from the leader."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

@@ -1,7 +1,5 @@
 """A server halts at the first write that its disk refuses, and its group continues without it."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.raft.messages import AppendEntries, Members, RequestVote, Snapshot

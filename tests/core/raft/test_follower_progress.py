@@ -1,7 +1,5 @@
 """A leader never assumes that a follower has more entries than it does, whatever messages are in flight."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, RequestVote, VoteReply

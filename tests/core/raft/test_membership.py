@@ -1,7 +1,5 @@
 """Servers join and leave one at a time (thesis 4.1 and 4.2)."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.raft.config import RaftConfig

@@ -1,7 +1,5 @@
 """Raft's messages on the wire."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from hypothesis import given

@@ -1,7 +1,5 @@
 """Raft's safety properties hold under random network and disk behaviour."""
 
-from __future__ import annotations
-
 import os
 from typing import Final
 

@@ -1,7 +1,5 @@
 """How a log is replicated and committed (paper 5.3 and 5.4.2)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Chunked snapshot transfer with lost, late and repeated chunks, and over a link slower than the resend timeout."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

@@ -1,7 +1,5 @@
 """Which snapshot chunks a leader resends if no reply confirms the installation."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.raft.messages import Members, Snapshot

@@ -1,7 +1,5 @@
 """Durable Raft state, and how a server detects that it was lost."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Final
 

@@ -1,7 +1,5 @@
 """A server that has lost its disk confirms its leader's term before it counts toward a quorum."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.raft.messages import RequestVote, VoteReply

@@ -1,7 +1,5 @@
 """Sends a request to a standalone server."""
 
-from __future__ import annotations
-
 import json
 
 from refjs.core.wire import client as wire

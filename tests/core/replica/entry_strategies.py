@@ -1,7 +1,5 @@
 """Hypothesis strategies for the entries of a stream's log."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, final

@@ -1,7 +1,5 @@
 """When a stream writes the checkpoints that spare a restart its replay."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.engine.events import Stopping

@@ -1,7 +1,5 @@
 """A standalone server writes a large checkpoint, and erases a message, over several turns. It can stop after any."""
 
-from __future__ import annotations
-
 import json
 from itertools import count, pairwise
 from typing import Final

@@ -1,7 +1,5 @@
 """A standalone server with damaged logs reports the loss and keeps answering requests."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Disk space is reclaimed after messages are removed, even if nothing is published afterwards."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

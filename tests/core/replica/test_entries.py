@@ -1,7 +1,5 @@
 """The binary encoding of group entries and metadata entries."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.replica.entries import DeleteConsumer, GroupCodec, GroupEntry, ReleaseForConsumer, RemoveUnneeded

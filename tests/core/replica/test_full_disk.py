@@ -1,7 +1,5 @@
 """A failed disk write disables only JetStream, and loses nothing that was acknowledged."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """A full disk stops only the writes of a standalone server, whether a stream or another program has filled it."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64decode
 from random import Random

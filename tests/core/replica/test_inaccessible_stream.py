@@ -1,7 +1,5 @@
 """A stream with inaccessible files goes offline alone, and stays unchanged until they are accessible again."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.storage.memory import MemoryDisk

@@ -1,7 +1,5 @@
 """A standalone server repairs its metadata log at startup, wherever the damage is (CFG-JS-011, CFG-JS-012)."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from random import Random
 from typing import Any, Final, final

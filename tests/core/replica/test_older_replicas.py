@@ -4,8 +4,6 @@ A rolling upgrade needs this direction. ``tests/release/upgrades`` tests the oth
 See docs/run-the-server/upgrading.md.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

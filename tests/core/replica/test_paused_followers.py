@@ -1,7 +1,5 @@
 """A follower computes a consumer's pending count incrementally, and reaches the same state as the leader."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The fast encoder for publishes writes the canonical encoding, whatever it encoded before."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """Minimal regression tests of consumer rules, on a replica with one consumer."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The same entries give every replica the same state, in whatever form the state or the entries arrive."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

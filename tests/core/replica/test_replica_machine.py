@@ -1,7 +1,5 @@
 """A replica, which is a stream with its consumers, behaves like ``refjs.reference``."""
 
-from __future__ import annotations
-
 from copy import copy, deepcopy
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """A restart does little work for each key, and replays no entry after a graceful shutdown."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

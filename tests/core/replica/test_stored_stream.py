@@ -1,7 +1,5 @@
 """A standalone server's stream files: data is either recovered or reported as lost, and is never wrong."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """A server whose disk fails reads on command."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.storage.cipher import NoKeys

@@ -1,7 +1,5 @@
 """The backup format as nats-server writes it: checksums, S2 frames and records."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.storage import archive, s2

@@ -1,7 +1,5 @@
 """A running server replaces an index page whose copies are both damaged, whichever operation needs it first."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Salted checksums, compact index pages and compressed segments (docs/decisions/0033)."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

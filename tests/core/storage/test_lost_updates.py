@@ -1,7 +1,5 @@
 """Damage to the record of a stream update must not let the stream's earlier limits remove intact messages."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import pytest

@@ -1,7 +1,5 @@
 """A read that the disk fails loses nothing: the operation waits, and the server reports that it does."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from typing import Any, Final

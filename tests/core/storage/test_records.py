@@ -1,7 +1,5 @@
 """The correction of one flipped bit in a record."""
 
-from __future__ import annotations
-
 import zlib
 from random import Random
 

@@ -1,7 +1,5 @@
 """Damage to a segmented log is reported precisely, and undamaged records stay readable."""
 
-from __future__ import annotations
-
 from itertools import groupby
 from typing import Final
 

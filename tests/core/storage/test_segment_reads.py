@@ -1,7 +1,5 @@
 """Each record of a segmented log can be read by its position, wherever the read-ahead buffer ends."""
 
-from __future__ import annotations
-
 from typing import Final
 from unittest.mock import Mock
 

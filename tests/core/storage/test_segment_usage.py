@@ -1,7 +1,5 @@
 """A segment file is deleted once it is unused, and was also unused at the two newest checkpoints."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from hypothesis import strategies as st

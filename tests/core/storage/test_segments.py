@@ -1,7 +1,5 @@
 """A segmented log can be reopened, whatever a crash or the disk has done to its newest file."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

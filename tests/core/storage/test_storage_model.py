@@ -1,7 +1,5 @@
 """Fixed traces for the model-based test of storage, and proof that the test finds the bugs of version 0.3.0."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final

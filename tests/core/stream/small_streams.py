@@ -1,7 +1,5 @@
 """Builds small streams, and publishes to them."""
 
-from __future__ import annotations
-
 from refjs.core.stream.entries import (
     Configure,
     Outcome,

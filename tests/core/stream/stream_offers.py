@@ -1,7 +1,5 @@
 """Strategies for stream configurations and publishes that apply to both the model and ``refjs.core.stream``."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

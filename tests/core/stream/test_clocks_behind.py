@@ -1,7 +1,5 @@
 """A stream whose leader's clock is behind the timestamps of its messages."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.storage.memory import MemoryDisk

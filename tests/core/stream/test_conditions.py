@@ -1,7 +1,5 @@
 """Publish conditions are read correctly from the headers, however those are formatted."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

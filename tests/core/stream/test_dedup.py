@@ -1,7 +1,5 @@
 """The duplicate window, and its repeated serialization."""
 
-from __future__ import annotations
-
 from time import process_time
 
 import pytest

@@ -1,7 +1,5 @@
 """A large stream's deleted sequences are listed incrementally, as of the time of the request."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

@@ -1,7 +1,5 @@
 """A stored entry applies by the rules of the release that wrote it, whatever release the server imitates later."""
 
-from __future__ import annotations
-
 import re
 from itertools import permutations
 from pathlib import Path

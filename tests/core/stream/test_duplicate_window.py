@@ -1,7 +1,5 @@
 """A message ID is remembered for exactly the duplicate window, to the nanosecond."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """Message expiry by TTL headers, and the serialized expiry state (STR-TTL)."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.storage.codec import Reader, Writer

@@ -1,7 +1,5 @@
 """Messages that a stream generates itself, for a schedule or for an expired message."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.stream.entries import Expire, Fire, Publish, Refused, Removed, Skipped, Stored

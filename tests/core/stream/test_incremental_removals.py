@@ -1,7 +1,5 @@
 """Incremental removals from a stream give the same result as a single pass over its messages."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from random import Random
 

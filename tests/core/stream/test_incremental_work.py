@@ -1,7 +1,5 @@
 """Each turn does only a little of a large job, as measured by the items processed instead of by time."""
 
-from __future__ import annotations
-
 import json
 from functools import partial
 from typing import Final

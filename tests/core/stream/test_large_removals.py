@@ -1,7 +1,5 @@
 """A server that removes many messages serves its clients in between, and always shows them a consistent state."""
 
-from __future__ import annotations
-
 import json
 from itertools import pairwise
 from typing import Final

@@ -1,7 +1,5 @@
 """A message store with thousands of messages and gaps of any size behaves like a dict, in memory and on disk."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from random import Random
 from typing import Final

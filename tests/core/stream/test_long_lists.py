@@ -1,7 +1,5 @@
 """Overlaps in a configuration with very many subjects are found without comparing every pair."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.consumer import config_rules

@@ -1,7 +1,5 @@
 """A reference to a message still gives its body after compaction has moved the body."""
 
-from __future__ import annotations
-
 from refjs.core.replica.stream_bodies import StreamBodies
 from refjs.core.storage.codec import Writer
 from refjs.core.storage.memory import MemoryDisk

@@ -1,7 +1,5 @@
 """The shortcuts that find a body in a record agree with the ordinary decoder, also on bytes that are invalid."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from hypothesis import given

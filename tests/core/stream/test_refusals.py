@@ -1,7 +1,5 @@
 """Which messages a stream rejects, and the boundary cases that it accepts (STR-PUB-007)."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.errors import table

@@ -1,7 +1,5 @@
 """Searching a stream's messages, including subjects with an empty token that a transform has produced."""
 
-from __future__ import annotations
-
 import tracemalloc
 
 import pytest

@@ -1,7 +1,5 @@
 """Sequences that are far apart cost no more than adjacent ones."""
 
-from __future__ import annotations
-
 from itertools import chain
 
 import pytest

@@ -1,7 +1,5 @@
 """The limits of a turn decide where long work stops and continues, and never what a client receives."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.conform.generator.generate import random_trace

@@ -1,7 +1,5 @@
 """Minimal regression tests of stream rules."""
 
-from __future__ import annotations
-
 from itertools import chain
 
 import pytest

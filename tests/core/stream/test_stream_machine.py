@@ -1,7 +1,5 @@
 """A stream behaves like the list of messages in ``refjs.reference.stream``."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import chain
 

@@ -1,7 +1,5 @@
 """Random subjects and patterns over a small alphabet, so that they often match."""
 
-from __future__ import annotations
-
 from hypothesis import strategies as st
 
 _WORDS = [b"a", b"b", b"c", b"a*", b">x", b"\xff\x00"]

@@ -1,7 +1,5 @@
 """An indexed list of filters gives the same answers as a comparison with each of them."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

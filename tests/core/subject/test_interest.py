@@ -1,7 +1,5 @@
 """The interest index gives the same results as a naive matcher."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

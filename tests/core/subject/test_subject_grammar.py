@@ -1,7 +1,5 @@
 """The subject functions agree with a regular expression and with each other."""
 
-from __future__ import annotations
-
 import itertools
 import re
 

@@ -1,7 +1,5 @@
 """The tree of stored subjects behaves like a dict that also supports lookups by pattern."""
 
-from __future__ import annotations
-
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 

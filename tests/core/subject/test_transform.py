@@ -1,7 +1,5 @@
 """Subject transforms by example: each line was observed on nats-server 2.15.1."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.subject.import_transform import references_to_wildcards

@@ -1,7 +1,5 @@
 """Each kind of subject transform gives the specified result for any subject."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

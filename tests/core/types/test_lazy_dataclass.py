@@ -1,7 +1,5 @@
 """Dataclasses with lazily generated methods behave like standard dataclasses."""
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import dataclasses

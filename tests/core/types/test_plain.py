@@ -1,7 +1,5 @@
 """Stream and consumer configurations survive their canonical encoding."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

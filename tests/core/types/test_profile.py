@@ -1,7 +1,5 @@
 """Profiles are data: each release has one, and any other name gets a clear error."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.types.profile import DEFAULT, RELEASES, profile

@@ -1,7 +1,5 @@
 """Records that the garbage collector does not track once the core is compiled (``tools/compiler/reuse.py``)."""
 
-from __future__ import annotations
-
 import gc
 from types import FunctionType, ModuleType
 

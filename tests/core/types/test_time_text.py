@@ -1,7 +1,5 @@
 """Formatting and parsing of times and durations."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import pytest

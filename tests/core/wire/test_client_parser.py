@@ -1,7 +1,5 @@
 """The client's parser reads what the server's encoder writes."""
 
-from __future__ import annotations
-
 import operator
 
 import pytest

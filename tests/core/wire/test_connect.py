@@ -1,7 +1,5 @@
 """The JSON of CONNECT and INFO."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

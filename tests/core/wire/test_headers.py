@@ -1,7 +1,5 @@
 """Reading well-formed and malformed header blocks, and building new ones."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

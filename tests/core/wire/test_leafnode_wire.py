@@ -1,7 +1,5 @@
 """The leaf node parser reads what the encoder writes, however it is split, and survives any other input."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """The parser of the client protocol handles any bytes, however they are split, in bounded memory."""
 
-from __future__ import annotations
-
 from itertools import product
 from typing import Final
 

@@ -4,8 +4,6 @@ A deployment serves many lives, each with a new account. ``make search SEARCH="-
 nats-server.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Renders account records as the text of a configuration file."""
 
-from __future__ import annotations
-
 from refjs.core.account.config import (
     AccountConfig,
     MappingConfig,

@@ -1,7 +1,5 @@
 """The examples of ``docs/run-the-server/security.md``, with clients that try permitted and forbidden operations."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Scripts about which accounts have JetStream, and with which limits (CFG-JS-003, CFG-JS-004, PRO-AUT-010)."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Scripts about authentication: each has a configuration and clients that try to log in (PRO-AUT, PRO-CON)."""
 
-from __future__ import annotations
-
 import base64
 from typing import Final
 

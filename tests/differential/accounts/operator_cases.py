@@ -1,7 +1,5 @@
 """Scripts about operator mode: which claims admit a client, and with which permissions (PRO-AUT-004 and following)."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Scripts about what users may publish and subscribe to (PRO-PRM)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.account.config import (

@@ -4,8 +4,6 @@ The same scene runs on nats-server and on a broker in virtual time. Values that 
 times, timestamps) are masked, so that the rest can be compared byte for byte.
 """
 
-from __future__ import annotations
-
 import re
 import socket
 import time

@@ -1,7 +1,5 @@
 """Scripts about account limits, the system account and reloads (PRO-ACC, PRO-LIV-004)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

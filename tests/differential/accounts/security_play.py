@@ -4,8 +4,6 @@ A script is a list of steps. After every step, each open client sends PING and r
 the step has finished, so no result depends on a timeout.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

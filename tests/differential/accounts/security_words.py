@@ -1,7 +1,5 @@
 """Building blocks for security scripts: users, logins and attempts (see ``security_play``)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final
 

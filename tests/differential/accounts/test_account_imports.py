@@ -1,7 +1,5 @@
 """Exports and imports between accounts give the same output on refjs and on nats-server."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

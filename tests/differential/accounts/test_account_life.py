@@ -1,7 +1,5 @@
 """An account is created, limited, changed, expired, deleted, purged and pushed again, on refjs as on nats-server."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import ExitStack, closing
 

@@ -1,7 +1,5 @@
 """Account limits and server batch limits give the same errors and the same usage counts as in nats-server."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Final

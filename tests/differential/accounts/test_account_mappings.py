@@ -1,7 +1,5 @@
 """Account subject mappings work the same on refjs and on nats-server."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.account.config import (

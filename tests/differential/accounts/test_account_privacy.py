@@ -1,7 +1,5 @@
 """An exporter learns no more about another account's users than the import shares, in any kind of message."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.account.config import (

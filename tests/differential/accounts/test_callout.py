@@ -1,7 +1,5 @@
 """Auth callout: refjs and nats-server send the same requests and treat every response the same."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

@@ -1,7 +1,5 @@
 """refjs and nats-server map the same certificate to the same user (PRO-AUT-005)."""
 
-from __future__ import annotations
-
 import re
 import socket
 import ssl

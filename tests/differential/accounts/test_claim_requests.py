@@ -1,7 +1,5 @@
 """Claims requests: refjs and nats-server give the same responses and treat connected clients the same."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

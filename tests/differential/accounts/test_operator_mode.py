@@ -1,7 +1,5 @@
 """Operator mode: refjs and nats-server trust the same claims and apply them in the same way."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """With random exports and imports, both servers deliver each message to the same clients on the same subjects."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

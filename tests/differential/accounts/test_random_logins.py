@@ -1,7 +1,5 @@
 """Random CONNECTs under every kind of configuration are admitted, rejected and logged as in nats-server."""
 
-from __future__ import annotations
-
 import json
 import re
 from random import Random

@@ -1,7 +1,5 @@
 """With random permissions and random clients, refjs allows, rejects and delivers the same as nats-server."""
 
-from __future__ import annotations
-
 import json
 from random import Random
 from typing import Final

@@ -1,7 +1,5 @@
 """Authentication and authorization: every client receives the same bytes from refjs and from nats-server."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.differential.accounts import guide_cases, jetstream_cases, login_cases, permission_cases, security_cases

@@ -1,7 +1,5 @@
 """An account imports the same service subject from two accounts."""
 
-from __future__ import annotations
-
 import json
 import time
 from contextlib import ExitStack

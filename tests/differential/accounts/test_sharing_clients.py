@@ -1,7 +1,5 @@
 """An official client sees the same on both servers with the sharing accounts of docs/run-the-server/security.md."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Final

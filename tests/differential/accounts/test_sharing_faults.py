@@ -1,7 +1,5 @@
 """refjs and nats-server reject invalid exports and imports with the same messages."""
 
-from __future__ import annotations
-
 import re
 from itertools import permutations
 

@@ -1,7 +1,5 @@
 """Three real servers in operator mode share accounts, JWTs and limits, on refjs as on nats-server."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.testing.identities import account_key

@@ -3,8 +3,6 @@
 Each scenario returns its observations, and runs once on each kind of server.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import signal

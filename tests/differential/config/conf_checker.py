@@ -1,7 +1,5 @@
 """Checks configuration files with ``nats-server -t -c``."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Stream and consumer configurations that clients may send, which break one rule or several at once."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Both servers expand the account hash functions in subjects identically, and reject the same uses."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

@@ -1,7 +1,5 @@
 """Every configuration key accepts and rejects the same values as in nats-server, with the same messages."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

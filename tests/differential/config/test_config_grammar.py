@@ -1,7 +1,5 @@
 """The grammar of configuration files gives the same values and the same errors as in nats-server."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

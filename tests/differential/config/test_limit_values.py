@@ -3,8 +3,6 @@
 One probe tries everything that a limit can forbid. It runs against both servers for each limit and each value.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Server-wide JetStream limits: the same requests get the same responses from both servers (CFG-JS-002)."""
 
-from __future__ import annotations
-
 import json
 import socket
 from typing import Final

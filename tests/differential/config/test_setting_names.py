@@ -5,8 +5,6 @@ in every block. The candidates are the names of all blocks, and the short string
 if Go's module cache has it.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

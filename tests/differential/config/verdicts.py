@@ -1,7 +1,5 @@
 """The verdict of refjs on a configuration file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

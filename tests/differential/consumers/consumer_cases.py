@@ -1,7 +1,5 @@
 """Consumer scripts that give the same results on refjs and nats-server, each with the rules that it covers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, NamedTuple
 

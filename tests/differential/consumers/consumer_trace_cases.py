@@ -1,7 +1,5 @@
 """Consumer behaviour that random traces revealed, as small scripts with the same results on refjs and nats-server."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.conform.language.matching import Json

@@ -1,7 +1,5 @@
 """A consumer has the same state after a restart on refjs and on nats-server."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """In each script, clients see the same consumer behaviour on refjs and on nats-server."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final

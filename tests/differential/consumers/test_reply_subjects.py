@@ -1,7 +1,5 @@
 """With ``js_ack_fc_v2``, both servers put the domain and the account in consumer reply subjects (CON-DLV-002)."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from typing import Final

@@ -1,7 +1,5 @@
 """refjs handles the consumers that mirrors and sources create in the same way as nats-server."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Final

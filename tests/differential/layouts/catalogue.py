@@ -1,7 +1,5 @@
 """The layouts in which servers are compared, and the choice of layouts for a test."""
 
-from __future__ import annotations
-
 import os
 import zlib
 from collections.abc import Sequence

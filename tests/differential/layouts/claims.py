@@ -1,7 +1,5 @@
 """Translates the accounts and users of a configuration file into JWTs, for operator mode and auth callouts."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from functools import cache

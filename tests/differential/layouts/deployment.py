@@ -1,7 +1,5 @@
 """The running servers of one layout, behind one client port."""
 
-from __future__ import annotations
-
 import json
 import signal
 import time

@@ -3,8 +3,6 @@
 The first argument is the release that the servers announce. Each request is answered with the new process ID.
 """
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import importlib

@@ -1,7 +1,5 @@
 """refjs servers that are forked from one preloaded process, which saves the time that each would spend on imports."""
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import json

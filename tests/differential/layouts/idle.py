@@ -5,8 +5,6 @@ because subscriptions and messages may still be on a route. A write to a loopbac
 once, so nothing is in flight if no thread of any server is runnable. Unlike a pause, this holds on a busy machine too.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Derives the configuration file of each server in a layout from the configuration of a standalone server."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

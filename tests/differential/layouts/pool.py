@@ -1,7 +1,5 @@
 """Starts deployments for tests, and keeps them running for later tests where that is sound."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

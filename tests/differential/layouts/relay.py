@@ -4,8 +4,6 @@ The relay lets a test that was written for one server run unchanged. After it ha
 until the servers are idle, and only then forwards a PING or data from another client.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 import selectors

@@ -1,7 +1,5 @@
 """The clients that a layout needs for itself: an auth callout service, and a client that uploads account JWTs."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import socket

@@ -1,7 +1,5 @@
 """Each layout is what its name says and works, so that a comparison cannot pass because both sides are broken."""
 
-from __future__ import annotations
-
 import json
 import socket
 

@@ -1,7 +1,5 @@
 """Streams, consumers and mirrors that exist before a restart work from every server afterwards."""
 
-from __future__ import annotations
-
 import json
 import time
 from typing import Final

@@ -1,7 +1,5 @@
 """System events, system requests and monitoring pages, from every server of a layout."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

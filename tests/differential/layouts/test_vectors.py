@@ -1,7 +1,5 @@
 """The conformance vectors that need no control over the server, in every layout."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

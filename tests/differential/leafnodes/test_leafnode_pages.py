@@ -1,7 +1,5 @@
 """Monitoring shows a leaf node connection in the same way on refjs and nats-server, as hub and as leaf."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """The leaf node protocol line by line: a raw client gets the same responses from refjs and nats-server."""
 
-from __future__ import annotations
-
 import json
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Reloading the ``leafnodes`` block has the same effects and log lines on both servers."""
 
-from __future__ import annotations
-
 import re
 import signal
 import time

@@ -1,7 +1,5 @@
 """Leaf node statistics: the messages that crossed a link, their accounts, and closed connections."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Final

@@ -1,7 +1,5 @@
 """Scenes with mirrors and sources, which run in the same way on refjs and on nats-server."""
 
-from __future__ import annotations
-
 import re
 import time
 from base64 import b64decode

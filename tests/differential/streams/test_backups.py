@@ -1,7 +1,5 @@
 """Backups: both servers give the same responses, and each restores the other's backups."""
 
-from __future__ import annotations
-
 import json
 import re
 from itertools import product

@@ -1,7 +1,5 @@
 """Atomic batches: both servers accept, reject and store the same messages (STR-BAT)."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
 from dataclasses import dataclass, field

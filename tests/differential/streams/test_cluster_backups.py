@@ -1,7 +1,5 @@
 """Restores into a cluster of three give the same responses on refjs and nats-server, whichever server is asked."""
 
-from __future__ import annotations
-
 import json
 import time
 from typing import Final

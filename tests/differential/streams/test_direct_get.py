@@ -1,7 +1,5 @@
 """Direct gets of single messages, batches and the last message of many subjects return the same bytes."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Fast batches: both servers acknowledge, reject and store the same messages (STR-FST)."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import socket

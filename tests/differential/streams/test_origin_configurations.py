@@ -1,7 +1,5 @@
 """refjs rejects or normalizes any mirror and source configuration as nats-server does."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Final

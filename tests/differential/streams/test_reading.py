@@ -1,7 +1,5 @@
 """The stream API for readers: which endpoints exist, who may use them, and how responses are paged."""
 
-from __future__ import annotations
-
 import json
 import socket
 from itertools import product

@@ -1,7 +1,5 @@
 """Message schedules: both servers reject and store the same messages, and interpret patterns identically."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

@@ -1,7 +1,5 @@
 """Sourced counters: both servers add up the counts of the origins in the same way."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

@@ -1,7 +1,5 @@
 """Mirrors and sources: refjs stores, reports and rejects the same as nats-server."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 import pytest

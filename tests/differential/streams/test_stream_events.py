@@ -3,8 +3,6 @@
 nats-server sends events in an unpredictable order, so the order is not compared.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import socket

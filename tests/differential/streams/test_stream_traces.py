@@ -4,8 +4,6 @@ Environment: ``REFJS_STREAM_TRACES`` is the number of stored traces to run (defa
 conform trace --streams 20000 --state run.json --server URL``.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final

@@ -3,8 +3,6 @@
 The random traces are stored, and avoid the known bugs. ``make search`` compares the two servers on new ones.
 """
 
-from __future__ import annotations
-
 import gzip
 from collections.abc import Iterator, Mapping
 from itertools import product

@@ -3,8 +3,6 @@
 nats-server is tested through a stream's transform, whose result is visible in the stored messages.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """An unusable store directory stops both servers with the same error message."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

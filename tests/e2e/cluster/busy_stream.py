@@ -1,7 +1,5 @@
 """A stream on real processes, for the tests of storage faults."""
 
-from __future__ import annotations
-
 import re
 import signal
 import time

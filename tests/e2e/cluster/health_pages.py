@@ -1,7 +1,5 @@
 """Fetches the monitoring pages of refjs and nats-server."""
 
-from __future__ import annotations
-
 import json
 import urllib.request
 from typing import Any

@@ -1,7 +1,5 @@
 """A cluster of three processes: whatever happens to one of them, clients see at most a pause."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

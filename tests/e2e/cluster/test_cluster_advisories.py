@@ -1,7 +1,5 @@
 """Advisories about leaders and lost quorums, and API responses without a quorum, on refjs and nats-server."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator

@@ -1,7 +1,5 @@
 """In a cluster of three with an encryption key, no disk contains client data in plaintext."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The cluster of docs/run-the-server/clusters.md, started as documented except for the ports and the directories."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

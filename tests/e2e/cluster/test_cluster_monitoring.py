@@ -1,7 +1,5 @@
 """Cluster monitoring matches nats-server's, over HTTP and through system requests to all servers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

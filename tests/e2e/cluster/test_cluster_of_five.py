@@ -1,7 +1,5 @@
 """A cluster of five processes survives the loss of any two under load: killed, stopped or partitioned."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from functools import partial

@@ -1,7 +1,5 @@
 """Routes that need a password and a certificate: servers with both form a cluster, and others get the reason."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 from pathlib import Path

@@ -3,8 +3,6 @@
 tests/core/cluster/test_degraded.py has the same situations in virtual time.
 """
 
-from __future__ import annotations
-
 import shlex
 import sys
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Read errors, flipped bits, file size limits and upgrades on real processes change no stored message."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import resource

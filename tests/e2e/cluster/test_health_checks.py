@@ -1,7 +1,5 @@
 """``/healthz`` of real refjs and nats-server processes in lame duck mode and during a rolling restart."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import signal

@@ -4,8 +4,6 @@ The hub runs in operator mode with a full resolver. Each server is stopped as th
 and the next one follows after ``/healthz`` succeeds. The procedure is that of docs/run-the-server/upgrading.md.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

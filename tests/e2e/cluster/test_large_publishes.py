@@ -1,7 +1,5 @@
 """Real processes pause a publisher that outruns the cluster, instead of buffering its messages."""
 
-from __future__ import annotations
-
 import json
 import socket
 import sys

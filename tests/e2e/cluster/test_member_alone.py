@@ -1,7 +1,5 @@
 """A server process that is started without its cluster serves its single-replica streams."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Real servers are killed 200 times while they migrate a store of version 0.2.0, and lose nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import re

@@ -1,7 +1,5 @@
 """Operating real refjs and nats-server processes. Every test expects the same of both."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

@@ -1,7 +1,5 @@
 """Placement settings in the configuration apply to a cluster, and a reload can change them."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

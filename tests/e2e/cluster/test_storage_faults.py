@@ -1,7 +1,5 @@
 """Secure deletes, damaged files and lagging followers on real processes lose no other message."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

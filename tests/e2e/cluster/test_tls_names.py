@@ -1,7 +1,5 @@
 """TLS to servers that were discovered by their IP address, but whose certificates list a host name."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import urllib.request

@@ -3,8 +3,6 @@
 See docs/run-the-server/upgrading.md.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import re

@@ -1,7 +1,5 @@
 """Asks a cluster of real processes for its state, and moves its leaders."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -1,7 +1,5 @@
 """Fills a stream, and awaits its copy across a leaf node link."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A hub and its leaf node, each of which is refjs or nats-server."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass

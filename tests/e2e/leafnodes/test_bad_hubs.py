@@ -1,7 +1,5 @@
 """A leaf whose remote is not a hub, or is not trusted, logs the error, retries, and keeps serving its clients."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import threading

@@ -1,7 +1,5 @@
 """A leaf of a hub cluster discovers all hub servers, and reconnects to another if its server stops."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

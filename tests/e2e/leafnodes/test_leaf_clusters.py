@@ -1,7 +1,5 @@
 """A hub and a leaf, each standalone or a cluster of three, behave as one system, even if one side is nats-server."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

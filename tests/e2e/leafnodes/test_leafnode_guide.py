@@ -1,7 +1,5 @@
 """The two configurations in the guide to leaf nodes form a working link."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 

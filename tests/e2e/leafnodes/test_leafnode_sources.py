@@ -1,7 +1,5 @@
 """Mirrors and sources across a leaf node link, with refjs and nats-server in each role."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Leaf nodes work with every combination of refjs and nats-server as the hub and the leaf."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Reloads a real server, and talks to it."""
 
-from __future__ import annotations
-
 import re
 import signal
 import socket

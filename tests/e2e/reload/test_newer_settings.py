@@ -1,7 +1,5 @@
 """Connection limits and reload rules of nats-server 2.15.4. Each test runs on both servers."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from contextlib import ExitStack, closing

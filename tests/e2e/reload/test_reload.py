@@ -1,7 +1,5 @@
 """Configuration reloads: which changes apply, which are rejected, and what is logged (CFG-RLD)."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

@@ -1,7 +1,5 @@
 """Reloading users while clients connect over a WebSocket block with its own login (CFG-WS-005, CFG-RLD-002)."""
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager
 
 import pytest

@@ -1,7 +1,5 @@
 """Judges ``refjs explain`` on generated situations: ``python -m tests.explain.situations --seed 1``."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import sys

@@ -1,7 +1,5 @@
 """Examines a healthy cluster that keeps creating and deleting things: ``python -m tests.explain.situations.churn``."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import random

@@ -1,7 +1,5 @@
 """The servers and the healthy applications of one situation, and the way to examine them."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

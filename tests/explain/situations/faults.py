@@ -1,7 +1,5 @@
 """The kinds of situation. Each injects one fault or misconfiguration, and returns what the first problem must be."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

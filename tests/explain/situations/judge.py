@@ -1,7 +1,5 @@
 """Plays one situation, compares the first problem with what was injected, and follows that problem's command."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

@@ -1,7 +1,5 @@
 """The first problem that ``refjs explain`` reports on nats-server is the injected cause, and its command removes it."""
 
-from __future__ import annotations
-
 import asyncio
 from concurrent.futures import ProcessPoolExecutor
 from multiprocessing import get_context

@@ -1,7 +1,5 @@
 """The programs on the page about the Python API."""
 
-from __future__ import annotations
-
 import re
 from textwrap import dedent
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """The statements of docs/reference/python-api.md about the broker and Raft are true."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """The programs on the page about the Python API run, print the documented output, and use every name."""
 
-from __future__ import annotations
-
 import ast
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """A program or a command that follows the manual of the previous release still works. Git provides that manual."""
 
-from __future__ import annotations
-
 import ast
 import subprocess
 import sys

@@ -7,8 +7,6 @@ work if its extra is installed.  Otherwise it must say in one sentence what to i
 Each environment replaces the previous one in the same folder, so that Python and mypy can reuse their caches.
 """
 
-from __future__ import annotations
-
 import ast
 import atexit
 import json

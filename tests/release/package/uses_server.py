@@ -1,7 +1,5 @@
 """Tests of a project that uses ``refjs[server]``. ``test_install`` runs and type-checks them in that project."""
 
-from __future__ import annotations
-
 import socket
 from typing import assert_type
 

@@ -1,7 +1,5 @@
 """Tests of a project that uses ``refjs[sim]``. ``test_install`` runs and type-checks them in that project."""
 
-from __future__ import annotations
-
 from typing import assert_type
 
 from sim import SCENARIOS, Plan, run

@@ -4,8 +4,6 @@ Each release wrote its own plans here, with ``sim run leader_crash --seed 7 --sa
 ``sim gallery power_failure --plans``.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -4,8 +4,6 @@ A sample has a ZIP file of each server's disk, and the final API responses that 
 released version never change, and every later version must open them (``test_samples.py``).
 """
 
-from __future__ import annotations
-
 import io
 import json
 import sys

@@ -1,7 +1,5 @@
 """The stores that released versions wrote."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The files of store formats 1 to 4 are converted once, whatever goes wrong with the disk meanwhile."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

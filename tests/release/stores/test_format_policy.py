@@ -1,7 +1,5 @@
 """A release raises the store format at most once (docs/internals/contributing.md)."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

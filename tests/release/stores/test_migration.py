@@ -1,7 +1,5 @@
 """The migration of each earlier store format survives a kill or a power failure after any write."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any, Final, cast
 

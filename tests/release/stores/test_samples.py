@@ -9,8 +9,6 @@ A version that changes the format adds a folder here and a line to docs/internal
 stay.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -5,8 +5,6 @@ segment then overwrote the other messages. With a checkout of 0.3.0, this comman
 ``PYTHONPATH=CHECKOUT python tests/stores/wrong_page_bounds.py tests/stores/wrong_bounds``.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

@@ -4,8 +4,6 @@ The first failure of each kind is shrunk and saved. The command exits with 1 if 
 release could not play any trace.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import time

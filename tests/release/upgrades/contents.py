@@ -1,7 +1,5 @@
 """Reads everything that the API shows of a store."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64decode
 from collections.abc import Collection

@@ -4,8 +4,6 @@ The general generator covers the whole API, so few of its traces combine the fea
 Every second trace therefore comes from a small generator that uses only those features.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Final

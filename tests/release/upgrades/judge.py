@@ -7,8 +7,6 @@ A release can have a bug that changes a store at a restart. This version may the
 showed just before it stopped. The messages and the state of a stream must all agree with one of the two.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from functools import partial

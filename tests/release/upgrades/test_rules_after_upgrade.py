@@ -1,7 +1,5 @@
 """The rules of 0.3.0 apply only to the entries that it wrote, and only if 0.4.0 has not replayed them."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.conform.traces.builder import TraceBuilder

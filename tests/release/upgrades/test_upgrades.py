@@ -3,8 +3,6 @@
 ``python -m tests.release.upgrades`` runs the same judge on new traces. See docs/run-the-server/upgrading.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from functools import cache

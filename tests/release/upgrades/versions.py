@@ -1,7 +1,5 @@
 """Connects traces to the servers of ``servers.py``, which run this version or a release from the Git history."""
 
-from __future__ import annotations
-
 import os
 import pickle
 import subprocess

@@ -1,7 +1,5 @@
 """Traces that the generator of upgrades rarely draws."""
 
-from __future__ import annotations
-
 from refjs.conform.traces.builder import Object, TraceBuilder
 from refjs.conform.traces.trace import Trace
 from tests.release.upgrades.generator import EMPTY_TOKENS

@@ -1,7 +1,5 @@
 """Plays a trace on a deployment, either through the drawn route or next to the streams."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from typing import Final, Protocol, final

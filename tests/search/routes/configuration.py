@@ -1,7 +1,5 @@
 """Writes the configuration files of a deployment, and the subjects that its client must use."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable
 from typing import Any, Final, NamedTuple, final

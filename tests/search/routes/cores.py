@@ -1,7 +1,5 @@
 """Runs the servers of a deployment as refjs cores in this process, without sockets and in virtual time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import partial

@@ -3,8 +3,6 @@
 The sites form a chain of leaf node connections. The client enters at the first site, and ``home`` has the streams.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 from random import Random

@@ -1,7 +1,5 @@
 """Compares the replies through a route with those next to the streams, and lets nats-server judge any difference."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import cache, partial
 from random import Random

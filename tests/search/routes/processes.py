@@ -1,7 +1,5 @@
 """Runs the servers of a deployment as processes of nats-server or refjs."""
 
-from __future__ import annotations
-
 import json
 import signal
 import time

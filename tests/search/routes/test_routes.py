@@ -1,7 +1,5 @@
 """A client gets the same replies through any route as next to its streams, and the judge notices if it does not."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from typing import Final

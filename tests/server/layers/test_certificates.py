@@ -1,7 +1,5 @@
 """Parsing and selection of certificates and keys."""
 
-from __future__ import annotations
-
 import ssl
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The TLS layer delivers a client's data however it is split, and safely refuses garbage."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Iterator

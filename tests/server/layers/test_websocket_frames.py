@@ -1,7 +1,5 @@
 """The WebSocket layer delivers valid frames however they are split, and survives invalid ones."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import tracemalloc

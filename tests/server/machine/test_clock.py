@@ -1,7 +1,5 @@
 """The server's clock when the system clock changes."""
 
-from __future__ import annotations
-
 from refjs.core.types.units import HOUR, SECOND, Nanos
 from refjs.server.machine.clock import Clock
 

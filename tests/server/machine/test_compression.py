@@ -1,7 +1,5 @@
 """A server compresses its backups, and its libraries agree with the core's own decoder."""
 
-from __future__ import annotations
-
 import pytest
 from cramjam import snappy
 from hypothesis import given

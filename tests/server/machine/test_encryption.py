@@ -1,7 +1,5 @@
 """Encryption at rest: stored data can be read only with its key, and the key can be rotated."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.storage.cipher import Keyring, NoKeys, WrongKey

@@ -1,7 +1,5 @@
 """``FileDisk`` implements the contract of the ``Disk`` interface on real files."""
 
-from __future__ import annotations
-
 import errno
 import os
 import resource

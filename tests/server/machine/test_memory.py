@@ -1,7 +1,5 @@
 """When memory is returned to the system after clients disconnect, on a simulated clock."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import time

@@ -1,7 +1,5 @@
 """When fsyncs begin."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

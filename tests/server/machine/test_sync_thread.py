@@ -1,7 +1,5 @@
 """The thread that runs disk syncs in the background."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A failed sync is permanent, and the next process rewrites the affected files."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

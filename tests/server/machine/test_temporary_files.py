@@ -1,7 +1,5 @@
 """A store keeps no temporary files, and the path to a new store is durable."""
 
-from __future__ import annotations
-
 import errno
 import os
 from contextlib import closing

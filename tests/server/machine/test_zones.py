@@ -1,7 +1,5 @@
 """Time zone lookup on machines with and without zone files."""
 
-from __future__ import annotations
-
 import zoneinfo
 
 import pytest

@@ -1,7 +1,5 @@
 """Draws secrets, and the configurations, flags and mistakes that contain them."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """No output of the server has a secret from its configuration, its flags or a login."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal

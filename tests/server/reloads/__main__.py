@@ -1,7 +1,5 @@
 """Compare a reload with a restart for generated pairs of configurations. The exit code is 1 if one differs."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

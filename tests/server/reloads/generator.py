@@ -1,7 +1,5 @@
 """Draws pairs of configurations that differ in settings which a reload can change."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from pathlib import Path

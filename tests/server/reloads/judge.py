@@ -1,7 +1,5 @@
 """Compares what peers observe of a reloaded server with what they observe of a server that started so."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

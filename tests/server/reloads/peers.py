@@ -1,7 +1,5 @@
 """Blocking peers that connect to the real listeners of a server."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import socket

@@ -1,7 +1,5 @@
 """A reload gives the same server as a restart."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import fields, is_dataclass, replace

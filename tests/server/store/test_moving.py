@@ -1,7 +1,5 @@
 """A server without a store directory moves its store from the temporary directory to the state directory."""
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A store that nats-server has written or visited never makes refjs look like an empty server."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import closing, contextmanager

@@ -1,7 +1,5 @@
 """Runs applications in the simulator."""
 
-from __future__ import annotations
-
 import json
 import textwrap
 from pathlib import Path

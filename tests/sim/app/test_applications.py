@@ -1,7 +1,5 @@
 """Users' applications in the simulator: the examples, the virtual surroundings, bad input and the pytest marker."""
 
-from __future__ import annotations
-
 import gc
 import os
 import re

@@ -1,7 +1,5 @@
 """However a file starts its work, ``refjs sim app`` runs that work once, and only inside the simulator."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

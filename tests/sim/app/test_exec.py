@@ -1,7 +1,5 @@
 """``refjs sim app --exec``, and the guarantees that an application can do without."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 import sys

@@ -1,7 +1,5 @@
 """``refjs sim app --exec`` on test suites: the run without faults, the levels, and the grouping of failures."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import signal

@@ -1,7 +1,5 @@
 """Programs that were not written for the simulator get true verdicts. asyncio's real loop judges the simulated one."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import sqlite3

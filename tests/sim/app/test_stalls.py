@@ -1,7 +1,5 @@
 """Stalls are found without an assertion, and a program that only finishes or recovers is left alone."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import sys

@@ -1,7 +1,5 @@
 """The results of single tests, as ``refjs sim app --exec`` reads them from Go's events and from JUnit XML."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -10,8 +10,6 @@ The search time can grow exponentially with the number of concurrent operations.
 search, so their checkers derive the order of operations from publish acknowledgements.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final, final

@@ -1,7 +1,5 @@
 """For every property, a small history that satisfies it and one that violates it."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from sim.checkers.verdict import Kind

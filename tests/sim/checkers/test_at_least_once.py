@@ -1,7 +1,5 @@
 """C4 requires exactly the deliveries that a consumer owes."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from sim.checkers.verdict import Kind

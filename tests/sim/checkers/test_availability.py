@@ -1,7 +1,5 @@
 """L6 requires a leader and responses from a connected majority, and nothing from any other set of servers."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

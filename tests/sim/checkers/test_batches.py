@@ -1,7 +1,5 @@
 """P10 reports a missing member of an atomic batch unless a removal or disk damage explains it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Every checker passes a good history and describes what is wrong with a bad one."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from refjs.core.cluster.groups.logs import META

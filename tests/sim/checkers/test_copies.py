@@ -1,7 +1,5 @@
 """P12, W1, W2 and W3 know which messages a mirror or source copies, and that it acknowledges them."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 import pytest

@@ -1,7 +1,5 @@
 """For every property: a small history that satisfies it, one that violates it, and the checker's finding."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

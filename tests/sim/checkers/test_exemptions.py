@@ -1,7 +1,5 @@
 """Every scenario runs every checker, except for the exemptions that are listed here."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

@@ -1,7 +1,5 @@
 """Every violation names a request, the expected result, the time and the actual result."""
 
-from __future__ import annotations
-
 import ast
 from pathlib import Path
 from typing import Final, get_args, get_type_hints

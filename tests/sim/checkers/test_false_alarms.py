@@ -1,7 +1,5 @@
 """Checkers pass healthy systems, and a legitimate removal never excuses an unrelated loss."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import pytest

@@ -1,7 +1,5 @@
 """A server that has missed many messages gets a snapshot, despite faults during the transfer."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

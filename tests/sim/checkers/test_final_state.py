@@ -1,7 +1,5 @@
 """The final contents of a stream and the positions of its consumers are checked against the requests."""
 
-from __future__ import annotations
-
 from sim.checkers.verdict import Kind
 from sim.histories.records import (
     Action,

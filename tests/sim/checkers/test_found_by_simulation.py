@@ -1,7 +1,5 @@
 """Regression tests for bugs that simulated runs have found, each reduced to a minimal sequence of events."""
 
-from __future__ import annotations
-
 from itertools import groupby
 from pathlib import Path
 from typing import final

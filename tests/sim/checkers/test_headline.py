@@ -1,7 +1,5 @@
 """A verdict is stated in plain words."""
 
-from __future__ import annotations
-
 import pytest
 
 from sim.checkers.catalogue import PROPERTY_IDS

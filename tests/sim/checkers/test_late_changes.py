@@ -1,7 +1,5 @@
 """Checkers allow the effects of late updates, recreated streams, lost groups and expired consumers, and no more."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The linear-time checker of appends agrees with a search over all orders."""
 
-from __future__ import annotations
-
 from hypothesis import event, given, settings
 from hypothesis import strategies as st
 

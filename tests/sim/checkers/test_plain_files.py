@@ -1,7 +1,5 @@
 """The erasure checker finds a payload in compressed, encrypted and partly written files."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The reference judges what a stream's leader does with each log entry and each request."""
 
-from __future__ import annotations
-
 from itertools import product
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The auditor compares states field by field, and records only the differences."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """A result says how many properties were checked, and why the others were not."""
 
-from __future__ import annotations
-
 from refjs.support.wording import format_count
 from sim.checkers.catalogue import PROPERTY_IDS, check_history
 from sim.checkers.scope import WITHOUT_EVIDENCE, summarise_checks, unchecked_properties

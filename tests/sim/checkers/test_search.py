@@ -1,7 +1,5 @@
 """The search for a linearization, tested by examples and against the checkers that take the order from sequences."""
 
-from __future__ import annotations
-
 from hypothesis import event, given, settings
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """A leader is checked against the votes that it received in its term."""
 
-from __future__ import annotations
-
 from sim import SCENARIOS, run
 from sim.checkers.evidence import collect
 from sim.checkers.leadership import check_election_safety

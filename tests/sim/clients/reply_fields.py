@@ -4,8 +4,6 @@ A field that nothing judges can be wrong in any run. A test therefore fails if a
 here. The clients that play vectors and traces are not listed, because M5 compares each of their replies as a whole.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

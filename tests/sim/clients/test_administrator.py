@@ -1,7 +1,5 @@
 """The administrator records a retried request as failed only if no attempt can have taken effect."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """Concurrent administrators, damaged files, key rotation, and accounts that temporarily lose JetStream."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Realistic clients: every kind of acknowledgement, and every request of an administrator."""
 
-from __future__ import annotations
-
 from collections import Counter
 from functools import cache
 

@@ -1,7 +1,5 @@
 """Simulated operators replace machines, move streams and change limits, and checkers detect what goes wrong."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

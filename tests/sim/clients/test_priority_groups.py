@@ -1,7 +1,5 @@
 """Clients share a consumer through a priority group. The first is served, and the others stand by."""
 
-from __future__ import annotations
-
 import pytest
 
 from sim import SCENARIOS, Plan, Setup, run

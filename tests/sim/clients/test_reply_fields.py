@@ -1,9 +1,8 @@
 """Every field of a reply that a simulated client reads is listed with a judge or a reason."""
 
-from __future__ import annotations
-
 import ast
 import re
+from annotationlib import get_annotations
 from collections.abc import Iterator
 from importlib import import_module
 from pathlib import Path
@@ -34,7 +33,7 @@ def list_decoded_fields(kind: object) -> Iterator[tuple[str, str]]:
         yield from list_decoded_fields(inner)
     if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
         for field in msgspec.structs.fields(kind):
-            owner = next(each for each in kind.__mro__ if field.name in vars(each).get("__annotations__", {}))
+            owner = next(each for each in kind.__mro__ if field.name in get_annotations(each))
             yield f"{owner.__module__.rpartition('.')[2]}.{owner.__name__}", field.encode_name
             yield from list_decoded_fields(field.type)
 

@@ -1,7 +1,5 @@
 """Clients that use TTLs, counters, fast batches, schedules and republishing get the behaviour that they ask for."""
 
-from __future__ import annotations
-
 from sim import SCENARIOS, Plan, Setup, run
 from sim.histories.records import Observed, VectorPlayed
 from sim.plans.actions import AddStream, Publish, Send, describe_action

@@ -1,7 +1,5 @@
 """A simulated client's connection."""
 
-from __future__ import annotations
-
 from refjs.core.types.units import SECOND
 from sim.clients.application import Application
 from sim.clients.session import Answer, Caller

@@ -1,7 +1,5 @@
 """The simulator runs trace files and random traces, and its checker reports what it compared and injected."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

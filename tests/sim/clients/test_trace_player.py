@@ -1,7 +1,5 @@
 """Clients that run conformance traces: a checker flags any response that replication or a restart changes."""
 
-from __future__ import annotations
-
 import json
 import re
 

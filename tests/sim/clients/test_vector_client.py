@@ -1,7 +1,5 @@
 """Clients that run conformance vectors against simulated servers."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

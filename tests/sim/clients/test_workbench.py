@@ -1,7 +1,5 @@
 """The workbench responds to each call at once, and its clock advances only on request."""
 
-from __future__ import annotations
-
 import pytest
 
 from sim.workbench import RefusedError, Workbench, seconds

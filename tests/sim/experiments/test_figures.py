@@ -1,7 +1,5 @@
 """An experiment's figures answer design questions whose answers are known."""
 
-from __future__ import annotations
-
 from statistics import quantiles
 
 import pytest

@@ -1,7 +1,5 @@
 """A user's SimPy processes and coroutines run in an experiment, and count in its figures."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Generator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Sweeps, their pictures, and the mistakes in a description."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """An outcome that a run has not revealed is never a number."""
 
-from __future__ import annotations
-
 import pickle
 
 import pytest

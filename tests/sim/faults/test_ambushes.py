@@ -1,7 +1,5 @@
 """An ambush waits for its cue, hits the chosen servers the given number of times, and leaves no lasting effect."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.types.units import MILLISECOND

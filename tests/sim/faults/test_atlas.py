@@ -1,7 +1,5 @@
 """The fault atlas knows which plans the durability guarantee covers."""
 
-from __future__ import annotations
-
 import pytest
 
 from sim.checkers.verdict import Kind

@@ -1,7 +1,5 @@
 """Every fault has its documented effect, is undone when it ends, and has a readable description."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from functools import partial
 from typing import get_args

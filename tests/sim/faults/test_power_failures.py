@@ -1,7 +1,5 @@
 """No power failure loses, duplicates or reverts acknowledged data, on a standalone server or in a group."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The simulator's checkers kill the mutants of the catalogue."""
 
-from __future__ import annotations
-
 import pytest
 
 from sim.checkers.verdict import Kind

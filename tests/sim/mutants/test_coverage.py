@@ -1,7 +1,5 @@
 """Coverage of scenarios: whether runs trigger a mutant, and whether a checker then kills it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The simulator stops servers between the steps of a delivery, and notices a message that is never delivered."""
 
-from __future__ import annotations
-
 import pytest
 
 from sim.scenarios.registry import SCENARIOS

@@ -1,7 +1,5 @@
 """The simulator stops servers between the steps of a long operation, and notices one that has happened only in part."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Mutation operators generate mutants that each change one expression or statement."""
 
-from __future__ import annotations
-
 from tools.mutants.against_tests import CENTRAL, EQUIVALENT, equivalent
 from tools.mutants.operators import generate_module_mutants, sample_mutants
 from tools.mutants.patch import Source, module_source

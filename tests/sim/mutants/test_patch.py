@@ -1,7 +1,5 @@
 """Patches apply to the current source, whatever its comments say, and leave the core as it was."""
 
-from __future__ import annotations
-
 import ast
 import builtins
 import dis

@@ -1,7 +1,5 @@
 """Each bug of ``planted_replies.yaml`` is caught by its own judge, in a generated plan that passes without the bug."""
 
-from __future__ import annotations
-
 import signal
 from typing import Final
 

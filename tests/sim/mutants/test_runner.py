@@ -1,7 +1,5 @@
 """One command runs any patch file against each target."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The simulator notices a replaced leader that answers a read."""
 
-from __future__ import annotations
-
 import pytest
 
 from sim import SCENARIOS, run

@@ -1,7 +1,5 @@
 """Capturing a run does not change it, and records every message and the progress of the logs."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

@@ -1,7 +1,5 @@
 """Marks are converted to fault intervals, and each publish is classified by the servers' final state."""
 
-from __future__ import annotations
-
 from sim.analysis.fault_intervals import fault_intervals, merge_fault_intervals
 from sim.analysis.outcomes import PublishOutcome, publish_outcomes
 from sim.checkers.evidence import collect

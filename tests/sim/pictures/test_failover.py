@@ -1,7 +1,5 @@
 """Failover time runs from the leader's death to the next election, and depends on how the others detect the death."""
 
-from __future__ import annotations
-
 from sim.analysis.failover import failovers
 from sim.faults import Kill
 from sim.histories.records import Ended, Mark, Marked

@@ -1,7 +1,5 @@
 """The HTML report of a run shows the history and the capture, and responds to the pointer, the wheel and keys."""
 
-from __future__ import annotations
-
 import subprocess
 from functools import cache
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Sequence diagrams and inline reports show the selected messages of a run, and keep a user's text as text."""
 
-from __future__ import annotations
-
 import io
 from functools import cache
 from html.parser import HTMLParser

@@ -1,7 +1,5 @@
 """The story of a run says what broke, what it cost, and how it ended."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

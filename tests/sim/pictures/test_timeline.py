@@ -1,7 +1,5 @@
 """The picture of a run shows what the history says."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from sim.analysis.lanes import Role, Span, lanes

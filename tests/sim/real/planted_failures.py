@@ -1,7 +1,5 @@
 """Plans for real clusters, and failures that are planted in them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """The command that starts refjs for a run on real processes."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 

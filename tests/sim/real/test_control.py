@@ -1,7 +1,5 @@
 """A search of real clusters with a control, and its verdict "inconclusive"."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from itertools import count

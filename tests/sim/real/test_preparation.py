@@ -1,7 +1,5 @@
 """The preparation of a run on real servers: the playable plan, the configuration, and the checks of the input."""
 
-from __future__ import annotations
-
 import json
 from contextlib import closing
 from pathlib import Path

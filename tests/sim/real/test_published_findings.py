@@ -1,7 +1,5 @@
 """The reproductions of the published failures of nats-server."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

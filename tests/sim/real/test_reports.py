@@ -1,7 +1,5 @@
 """The reports and the reproduction scripts of real runs."""
 
-from __future__ import annotations
-
 import ast
 import builtins
 import symtable

@@ -1,7 +1,5 @@
 """Events in the route traffic of real servers, and the conditions for ending a run early."""
 
-from __future__ import annotations
-
 import struct
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Whole runs against real refjs and nats-server processes."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

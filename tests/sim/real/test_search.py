@@ -1,7 +1,5 @@
 """The search of real clusters: its plans, its shrinker, its grouping and its command."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import subprocess

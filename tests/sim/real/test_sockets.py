@@ -1,7 +1,5 @@
 """The route proxy, the real-time scheduler and the supervisor, with loopback sockets and trivial processes."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -1,7 +1,5 @@
 """The configuration files and the info that ``whatif`` reads."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """The comparison of ``whatif`` with a real nats-server in docs/evidence/README.md is current."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

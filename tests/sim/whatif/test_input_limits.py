@@ -1,7 +1,5 @@
 """An edited or oversized input is read correctly, or is refused in one sentence."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from pathlib import Path

@@ -3,8 +3,6 @@
 The JSON files in ``files`` were printed by version 0.5.1 of the ``nats`` command for nats-server 2.15.4.
 """
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 from typing import Final

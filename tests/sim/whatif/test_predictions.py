@@ -1,7 +1,5 @@
 """``whatif`` measures losses, stalls and duplicates, and simulates the settings that would change them."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """``whatif`` finds the zones and regions of the servers, and predicts the loss of each one."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The report starts with its answer, includes consumer stalls, and suggests only changes that help."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from random import Random

@@ -6,8 +6,6 @@ functions, it enforces Windows' rules for files on calls that refjs makes.  It i
 
 # ruff: noqa: INP001 - a directory for PYTHONPATH, not a package
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import errno

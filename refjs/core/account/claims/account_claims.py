@@ -1,7 +1,5 @@
 """Parsing of the limits, exports, imports and mappings in an account JWT into ``account.config`` records."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.account.claims.claim_fields import ClaimsError, Fields, require_integer

@@ -1,7 +1,5 @@
 """Validation of the contents of an account JWT, regardless of which key signed it (PRO-AUT-004)."""
 
-from __future__ import annotations
-
 from refjs.core.account.claims.claim_fields import ClaimsError
 from refjs.core.account.claims.claim_token import AccountClaims, read_activation_jwt
 from refjs.core.account.claims.jwt import Verify

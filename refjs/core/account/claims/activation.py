@@ -1,7 +1,5 @@
 """Checking of activation tokens, which allow an account to import a private export (PRO-AUT-016)."""
 
-from __future__ import annotations
-
 from refjs.core.account.claims.claim_fields import ClaimsError
 from refjs.core.account.claims.claim_token import ALL_USERS, AccountClaims, read_activation_jwt
 from refjs.core.account.claims.jwt import Verify

@@ -1,7 +1,5 @@
 """The request and response JWTs of an auth callout (PRO-AUT-006)."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from typing import Final, final

@@ -4,8 +4,6 @@ JSON field names are case-insensitive, and if a name is repeated, its last value
 absent. Unknown fields are ignored. A field of the wrong type makes the whole JSON object invalid.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, final
 

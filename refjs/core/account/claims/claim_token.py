@@ -4,8 +4,6 @@ Timestamps are in seconds since the Unix epoch, as in the JWT. As in ``account.c
 and sizes are in bytes. A limit of ``NO_LIMIT`` means unlimited.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """Conversion of account claims to account configurations, and of user claims to user limits."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -4,8 +4,6 @@ A version 1 JWT stores the type, tags and issuer account at the top level instea
 1 user JWTs have no subscription or data limits. Version 1 account JWTs support neither JetStream nor subject mappings.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.account.claims.claim_fields import Fields

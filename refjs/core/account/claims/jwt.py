@@ -8,8 +8,6 @@ The other modules of ``account.claims`` interpret the claims. The caller supplie
 Ed25519 signatures.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import re

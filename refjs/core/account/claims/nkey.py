@@ -5,8 +5,6 @@ and is one byte long for a public key and two bytes long for a seed. The prefix 
 nkey, so a user's public key starts with ``U`` and a user's seed starts with ``SU``.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import re

@@ -1,7 +1,5 @@
 """Validation of the subjects in JWT permissions, with nats-server's error messages (PRO-PRM-009)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.account.config import Permissions

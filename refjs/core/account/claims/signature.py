@@ -1,7 +1,5 @@
 """Decoding of the nonce signature that a client sends in CONNECT (PRO-AUT-003)."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import re

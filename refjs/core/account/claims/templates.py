@@ -5,8 +5,6 @@ The supported placeholders are ``{{name()}}``, ``{{subject()}}``, ``{{tag(T)}}``
 If a tag ``T:value`` has several values, the template expands to one subject per value.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 from dataclasses import replace

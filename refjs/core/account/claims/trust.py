@@ -1,7 +1,5 @@
 """The operators that a server in operator mode trusts (PRO-AUT-004, CFG-TOP-008)."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.account.claims.claim_fields import ClaimsError

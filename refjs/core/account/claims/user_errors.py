@@ -1,7 +1,5 @@
 """Validation of user JWTs, with nats-server's error messages (PRO-PRM-009, PRO-AUT-004)."""
 
-from __future__ import annotations
-
 from refjs.core.account.claims.claim_token import UserClaims
 from refjs.core.account.claims.permission_errors import find_permission_errors
 from refjs.core.account.claims.trust import validity_period_error

@@ -4,8 +4,6 @@ This module contains all rules for sending callout requests and validating the r
 the auth service responds. The server rejects the login if the request times out.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.account.account import Account

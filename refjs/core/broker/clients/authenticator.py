@@ -1,7 +1,5 @@
 """The interface that all authentication methods implement (PRO-AUT-001)."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from refjs.core.account.verdict import Verdict

@@ -3,8 +3,6 @@
 The rules for an auth callout service come from either the server configuration or an account JWT.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import final

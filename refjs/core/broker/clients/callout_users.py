@@ -1,7 +1,5 @@
 """Authentication through an auth callout service that is defined in the configuration (PRO-AUT-006)."""
 
-from __future__ import annotations
-
 from typing import final
 
 from refjs.core.account.config import CalloutConfig

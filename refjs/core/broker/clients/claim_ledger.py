@@ -4,8 +4,6 @@ An operator's request and a copy from another server can arrive in any order. Th
 JWTs orders them, so all servers end up with the same result.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.account.claims.claim_fields import ClaimsError

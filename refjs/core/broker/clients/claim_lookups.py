@@ -4,8 +4,6 @@ A directory resolver asks for a missing JWT on ``$SYS.REQ.ACCOUNT.<account>.CLAI
 ``$SYS.REQ.CLAIMS.PACK``. These are nats-server's own requests, so they also work across a leaf node connection.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable
 from typing import Final, final

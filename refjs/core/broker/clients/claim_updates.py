@@ -1,7 +1,5 @@
 """The effect of a new account JWT or of new trust settings on the connections that are already open (PRO-AUT-015)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final, final
 

@@ -5,8 +5,6 @@ deleted. ``claim_ledger`` decides which JWT the store keeps, ``claim_lookups`` f
 ``claim_updates`` applies a new JWT to open connections.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Final, final

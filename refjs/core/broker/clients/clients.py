@@ -1,7 +1,5 @@
 """Client connections and the handling of client protocol operations (catalogue PRO)."""
 
-from __future__ import annotations
-
 from typing import Final, assert_never, final
 
 from refjs.core.account.connection_kind import ConnectionKind, TlsState

@@ -1,7 +1,5 @@
 """Enforcement of an account's connection limit on clients that are already connected (PRO-ACC-006)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.account.account import Account

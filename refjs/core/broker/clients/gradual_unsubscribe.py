@@ -1,7 +1,5 @@
 """Incremental removal of a closed connection's subscriptions, so that a large cleanup does not stall other clients."""
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final, final
 

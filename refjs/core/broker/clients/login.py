@@ -3,8 +3,6 @@
 This module contains every rule that changes the user or account of a connection.
 """
 
-from __future__ import annotations
-
 from typing import Final, assert_never, final
 
 from refjs.core.account.account import Account

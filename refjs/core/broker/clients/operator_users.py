@@ -4,8 +4,6 @@ This module defines all checks on a user JWT and the order of those checks. The 
 account JWTs. If an account uses auth callout, logins to that account are passed on to the auth service (PRO-AUT-006).
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.account.claims.claim_fields import ClaimsError

@@ -6,8 +6,6 @@ subject tokens and the limit on subscriptions, in that order. The syntax of the 
 last.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.account.config import NO_LIMIT

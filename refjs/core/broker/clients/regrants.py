@@ -1,7 +1,5 @@
 """Applying new permissions and limits to clients that are already connected (PRO-AUT-008, PRO-AUT-015)."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.account.account import Account

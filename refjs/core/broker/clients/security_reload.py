@@ -5,8 +5,6 @@ authorization error if its user's password has changed. The connections that sta
 permissions and limits immediately. Connections whose user and limits are unchanged add almost no cost to a reload.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """Authentication of clients by a token, password, nkey or default user from the server configuration (PRO-AUT-001)."""
 
-from __future__ import annotations
-
 import re
 from typing import Final, final
 

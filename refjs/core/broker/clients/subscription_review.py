@@ -6,8 +6,6 @@ the new permissions whenever a message's recipients are looked up. Batching dela
 subscription and the error that is sent to the client.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from typing import Final, final
 

@@ -4,8 +4,6 @@ An import is active only if a matching export exists and authorizes the importer
 the affected routes between accounts are rebuilt.
 """
 
-from __future__ import annotations
-
 from typing import final
 
 from refjs.core.account.account import Account, StreamLink

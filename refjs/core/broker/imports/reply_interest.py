@@ -5,8 +5,6 @@ of a client that has left, and deliver messages to nobody. The reply subject of 
 wildcard, and has its own subscription while the request's original reply subject has a receiver.
 """
 
-from __future__ import annotations
-
 from typing import final
 
 from refjs.core.account.account import Account

@@ -1,7 +1,5 @@
 """Service imports, which forward requests to the exporting account (PRO-ACC-003)."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.account.account import Account

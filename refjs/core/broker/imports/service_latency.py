@@ -1,7 +1,5 @@
 """Latency tracking for exported services, published as ``io.nats.server.metric.v1.service_latency`` (EVT-SYS-008)."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.account.account import Account

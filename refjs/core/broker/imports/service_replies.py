@@ -5,8 +5,6 @@ consumer has delivered that message. Any pending response times out if no messag
 threshold.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.account.account import Account

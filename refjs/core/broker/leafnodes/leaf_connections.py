@@ -4,8 +4,6 @@ This module and ``leafnode_login`` implement the lifecycle of a leaf node connec
 handles the subscription interest and the messages that cross a leaf node connection.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final, assert_never, final
 

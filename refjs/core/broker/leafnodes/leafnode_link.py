@@ -14,8 +14,6 @@ message for the whole cluster. The subjects are also advertised outside the grou
 copy while the cluster still has a server of 0.6.0.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.account.subscription import ONE_SERVER, AccountLink, Subscription

@@ -1,7 +1,5 @@
 """Both sides of the leaf node handshake: INFO, CONNECT and the confirming INFO (catalogue LEAF-CON, LEAF-AUT)."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.account.account import Account

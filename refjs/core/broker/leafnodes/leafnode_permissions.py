@@ -1,7 +1,5 @@
 """The subjects that may cross a leaf node connection in one direction (LEAF-PRM-001..004)."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.account.config import SubjectRule

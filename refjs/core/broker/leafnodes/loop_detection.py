@@ -6,8 +6,6 @@ connections form a loop. The subscription is not advertised over routes, because
 connect to the same hub.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.account.account import Account

@@ -1,7 +1,5 @@
 """The ``/accountz`` and ``/accstatz`` pages, which show account details and traffic statistics (EVT-MON-008)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.account.account import Account

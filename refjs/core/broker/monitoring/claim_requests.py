@@ -5,8 +5,6 @@ for accounts that are in use. A cache resolver also stores updated JWTs, and sup
 full resolver serves lookups for every account.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """The ``/connz`` page, which lists open and closed connections with their statistics (EVT-MON-003, EVT-MON-010)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

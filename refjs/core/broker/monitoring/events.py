@@ -4,8 +4,6 @@ An event is published only if it has a subscriber. The timers for periodic event
 subscribers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

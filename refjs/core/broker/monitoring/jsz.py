@@ -1,7 +1,5 @@
 """The ``/jsz`` page, which shows JetStream's accounts, streams and consumers (EVT-MON-005, EVT-MON-006)."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.account.config import NO_LIMIT

@@ -5,8 +5,6 @@ refjs runs on a single thread and needs no queues between threads. The empty pag
 nats-server that has nothing to report.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.account.subscription import Subscription

@@ -4,8 +4,6 @@ A monitoring page looks up each option by the name of its URL query parameter. I
 JSON request body, the monitoring page passes that name as ``in_body``.
 """
 
-from __future__ import annotations
-
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The mapping from URL paths and request names to monitoring pages (EVT-MON-001, EVT-REQ-001)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """The ``/raftz`` page, and the meta group details that other monitoring pages include (EVT-MON-009)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.api_json.cluster_json import replicas_json

@@ -1,7 +1,5 @@
 """The fields of system request bodies, including the filters that select which servers respond (EVT-REQ-002)."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.api_json.fields import (

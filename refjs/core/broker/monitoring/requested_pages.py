@@ -1,7 +1,5 @@
 """Server-wide and per-account monitoring pages for requests on ``$SYS.REQ.>`` (EVT-REQ-001)."""
 
-from __future__ import annotations
-
 from typing import final
 
 from refjs.core.api_json.fields import Record

@@ -1,7 +1,5 @@
 """The server description that is included in system events and responses (EVT-SYS-007)."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.broker.monitoring.page_source import PageSource

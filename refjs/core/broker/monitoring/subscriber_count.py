@@ -1,7 +1,5 @@
 """The ``$SYS.DEBUG.SUBSCRIBERS`` service, which counts a subject's subscribers in the whole cluster (EVT-REQ-006)."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.account.subscription import Subscription

@@ -1,7 +1,5 @@
 """The ``/subsz`` page, which shows subscription counts, matching statistics and subscriptions (EVT-MON-004)."""
 
-from __future__ import annotations
-
 from typing import final
 
 from refjs.core.account.account import Account

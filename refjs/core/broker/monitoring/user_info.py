@@ -1,7 +1,5 @@
 """The response to a client's request for its own user information (EVT-REQ-005, PRO-ACC-009)."""
 
-from __future__ import annotations
-
 from refjs.core.account.config import Permissions, SubjectRule
 from refjs.core.engine.client_info import redacted_login_user
 from refjs.core.engine.connection import Connection

@@ -1,7 +1,5 @@
 """The ``/varz`` page of server configuration and statistics, and its short form ``statsz_json`` (EVT-MON-002)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.account.claims.jwt import jwt_payload_json

@@ -4,8 +4,6 @@ A leader cannot stop reading from a route, because the acknowledgements of its f
 tells the other servers when a stream's backlog is full and when it has drained. Each server pauses its own publishers.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.broker.broker import Broker

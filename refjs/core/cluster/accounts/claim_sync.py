@@ -9,8 +9,6 @@ it knows, but for no longer than the resolver's timeout. After that, they are re
 majority of its cluster, which includes a server with every JWT that a majority has stored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import final
 

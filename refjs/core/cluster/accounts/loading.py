@@ -5,8 +5,6 @@ Every loaded account advertises the subscriptions of its built-in services. That
 the account, and their interest in turn shows that they have done so.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.account.account import Account

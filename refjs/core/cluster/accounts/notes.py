@@ -1,7 +1,5 @@
 """The sending of ``AccountNote`` messages, and the interface of the components that receive them."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from typing import Final, final
 

@@ -3,8 +3,6 @@
 The requester's server publishes the metric. The responder's server sends it the details just before the reply.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.account.account import Account

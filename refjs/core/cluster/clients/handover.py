@@ -14,8 +14,6 @@ A handover only delays publishes before they are routed. It never copies or rese
 not depend on it. Each step has a timeout, after which the transfer proceeds and the servers resume.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, final

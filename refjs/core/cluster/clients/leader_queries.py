@@ -1,7 +1,5 @@
 """Queries for information that only stream leaders have, which are broadcast to all servers (CLU-RD-001)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Final, final

@@ -4,8 +4,6 @@ A connection is paused at its first message for such a group, and everything tha
 connection's operations therefore keep their order, and a pause has the same effect as a delay in the network.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from typing import Final, final

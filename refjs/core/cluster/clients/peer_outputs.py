@@ -4,8 +4,6 @@ Otherwise, a consumer would deliver as fast as the route allows, and the subscri
 messages or close the connection. A server that does not know these notes ignores them.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import final
 

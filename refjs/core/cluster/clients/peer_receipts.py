@@ -1,7 +1,5 @@
 """Carries the questions and answers of ``engine.receipts`` between the servers of a cluster (CON-DLV-011)."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final, final
 

@@ -8,8 +8,6 @@ When in doubt, a server assumes that the client waits for less. A client recover
 whereas a message that nobody waits for is not delivered again until ``ack_wait`` has passed.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Final, final

@@ -1,7 +1,5 @@
 """What the Raft groups of a server do while its disk is full or nearly full (STR-LIM-014, CLU-REC-011)."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

@@ -5,8 +5,6 @@ lost messages, because the loss would then spread to the other replicas. The pol
 replica's lost messages from the other replicas.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, final

@@ -5,8 +5,6 @@ checkpoint of its own from the parts (``replica.snapshot_parts``). It then gives
 as its data. To Raft, this is a message that the network has delayed, so none of Raft's rules change.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

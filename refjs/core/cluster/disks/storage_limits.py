@@ -13,8 +13,6 @@ A full disk has no room to replay the discarded entries, even if a purge follows
 snapshot instead, once the stream has become small enough (CLU-REC-011).
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final, final
 

@@ -5,8 +5,6 @@ therefore takes a commit index that the leader has announced as its target. Afte
 announced index. A follower under load is always a few entries behind, so it is judged by how long a target takes.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.raft.messages import AppendEntries

@@ -1,7 +1,5 @@
 """Keeps the Raft messages that arrive for a group before this server has opened it."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.cluster.groups.group import Group

@@ -4,8 +4,6 @@ The state machine proposes entries to ``GroupLog``, which encodes them for ``Raf
 until the state machine takes them from the log.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

@@ -10,8 +10,6 @@ The file names of the log and the body store include the name of their encryptio
 the log and the body store are rewritten.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, final

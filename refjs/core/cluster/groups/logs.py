@@ -4,8 +4,6 @@ The Raft logs of replicated memory streams are also stored on disk. If such a lo
 server could vote with an empty log and lose acknowledged messages. For a single replica, see ``memory_streams``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace

@@ -6,8 +6,6 @@ call to ``reshape`` takes at most one step, so a new leader can resume a members
 stopped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import StrEnum, unique
 from typing import Final, NamedTuple, final

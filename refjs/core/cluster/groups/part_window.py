@@ -7,8 +7,6 @@ The window grows while the acknowledgements arrive about as quickly as the quick
 no throughput, but they use memory and delay the heartbeats of every group on the same route.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.replica.snapshot_parts import Position

@@ -8,8 +8,6 @@ The leader asks only while clients read, because a promise delays the election a
 held back is only a slow message.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Final, final

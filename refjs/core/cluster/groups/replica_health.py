@@ -22,8 +22,6 @@ worst of these conditions. A stream whose files are unusable has a ``ClosedLog``
 restarts. A replica's health is independent of whether its group has a quorum (see ``recovery.lost_quorums``).
 """
 
-from __future__ import annotations
-
 from enum import IntEnum, unique
 
 

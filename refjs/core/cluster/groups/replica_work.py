@@ -1,7 +1,5 @@
 """The unfinished exchanges between the replicas of one stream, which a ``Group`` keeps between turns."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import IntEnum, unique
 from typing import Final, NamedTuple, final

@@ -5,8 +5,6 @@ states a fact that stays true even if it does not commit. Every server that has 
 set at once, also after a restart and before the metadata has a leader.
 """
 
-from __future__ import annotations
-
 from typing import final
 
 from refjs.core.cluster.groups.group import Group

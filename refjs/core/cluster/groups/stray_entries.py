@@ -4,8 +4,6 @@ One entry can hold several messages, and it can only be overwritten as a whole. 
 message, its other messages must first be copied elsewhere.
 """
 
-from __future__ import annotations
-
 from refjs.core.raft.encoding import decode_entry
 from refjs.core.replica.entries import GroupCodec
 from refjs.core.replica.locations import count_messages

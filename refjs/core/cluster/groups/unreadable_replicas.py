@@ -4,8 +4,6 @@ All servers can share one outage, for example of a network file system. If each 
 would be left to restore the others. A replica therefore gives up only if the others serve the stream without it.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.storage.disk import Disk

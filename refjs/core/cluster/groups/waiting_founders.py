@@ -11,8 +11,6 @@ current during that time and lists only the founders, the server does not wait w
 otherwise wait forever for replicas that were added in the meantime and have no log either.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.cluster.groups.group import Group

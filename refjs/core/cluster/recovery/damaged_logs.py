@@ -8,8 +8,6 @@ its holes with the entries of the others, and the others vote only for a log tha
 member can read is skipped (``recovery.salvage``). Nothing happens while any member is down.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -4,8 +4,6 @@ A replica that should not lead transfers leadership to a more suitable server. A
 snapshot from the leader until the snapshot arrives.
 """
 
-from __future__ import annotations
-
 from refjs.core.cluster.groups.logs import ClusterLogs
 from refjs.core.cluster.groups.replica_health import ReplicaHealth
 from refjs.core.cluster.recovery.message_repair import ask_if_peers_broken

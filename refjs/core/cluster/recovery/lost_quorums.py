@@ -4,8 +4,6 @@ The lost-quorum advisory is repeated until the group has a quorum again. While a
 two replicas serves direct gets. In an imitated release, every replica does.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Final, final

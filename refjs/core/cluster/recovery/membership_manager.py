@@ -1,7 +1,5 @@
 """The meta leader's duties: adding servers to the cluster, and moving replicas off servers that were removed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final, final
 

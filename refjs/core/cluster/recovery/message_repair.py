@@ -7,8 +7,6 @@ A message is lost only after every other replica has answered that it has no rea
 message with a ``MessageLost`` entry. While a replica is down, the message is neither delivered nor skipped.
 """
 
-from __future__ import annotations
-
 from itertools import islice
 from typing import Final
 

@@ -7,8 +7,6 @@ vote, but it does not wait for removed servers. One of two replicas continues al
 and an operator has taken it off the other server (CLU-CHG-011).
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.cluster.groups.group import Group

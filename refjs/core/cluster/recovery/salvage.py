@@ -1,7 +1,5 @@
 """Rebuilds a stream from its checkpoint and its readable log entries, if no other replica has more."""
 
-from __future__ import annotations
-
 from typing import NamedTuple, final
 
 from refjs.core.cluster.groups.group import Group

@@ -6,8 +6,6 @@ log may be out of date. Before it resumes a damaged stream alone, the server wai
 the stream to make contact.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.cluster.groups.group import Group

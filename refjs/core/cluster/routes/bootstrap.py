@@ -11,8 +11,6 @@ connect. A server that connects to a member of an existing cluster does not boot
 the existing cluster adds the new server as a member.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import final
 

@@ -5,8 +5,6 @@ server would not send, so the rest of the core does not have to validate message
 subscription subjects are valid, that headers fit in their message and that log entries are consecutive.
 """
 
-from __future__ import annotations
-
 from typing import Final, assert_never, final
 
 from refjs.core.cluster.routes.messages import (

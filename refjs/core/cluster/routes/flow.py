@@ -4,8 +4,6 @@ The size of the write buffer is not enough, because the kernels can hold tens of
 have to accept them all after it has reported a full backlog. A receipt therefore follows each part of the messages.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final, final
 

@@ -5,8 +5,6 @@ message or a control message (a ping, a pong or an updated server description). 
 Invalid input produces one ``RouteViolation``, after which the parser ignores all input.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, final
 

@@ -5,8 +5,6 @@ lines resemble nats-server's route handshake, so a nats-server that connects by 
 parse.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Final, final
 

@@ -10,8 +10,6 @@ A hub server also advertises the subscriptions of its leaf nodes, with the name 
 hub servers need that name to keep a leaf cluster's interest and messages from returning to it (LEAF-CLU-002).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, assert_never, final
 

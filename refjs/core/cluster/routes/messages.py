@@ -1,7 +1,5 @@
 """The messages that cluster servers exchange, apart from routed client messages (``engine.router.RouteTo``)."""
 
-from __future__ import annotations
-
 from enum import IntEnum, unique
 from typing import final
 

@@ -1,7 +1,5 @@
 """One server's view of the other servers in the cluster: their liveness and their reported status."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

@@ -3,8 +3,6 @@
 If two servers dial each other at the same time, the route dialed by the server with the greater ID is kept.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final, Protocol, final
 

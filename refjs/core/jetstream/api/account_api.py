@@ -1,7 +1,5 @@
 """The ``$JS.API.INFO`` endpoint, which reports an account's usage and limits (STR-API-020)."""
 
-from __future__ import annotations
-
 from typing import final
 
 from refjs.core.api_json import answers

@@ -4,8 +4,6 @@ API requests that arrive while the queue is full are dropped. A standalone serve
 so it replies to every API request immediately.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from functools import partial

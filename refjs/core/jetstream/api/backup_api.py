@@ -1,7 +1,5 @@
 """The API endpoints that back up and restore streams (STR-SNAP, STR-RST)."""
 
-from __future__ import annotations
-
 from typing import final
 
 from refjs.core.api_json import answers

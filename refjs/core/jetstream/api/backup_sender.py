@@ -1,7 +1,5 @@
 """Delivery of a stream backup to a client, in chunks that are paced by the client's acks (STR-SNAP-002)."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.account.subscription import Subscription

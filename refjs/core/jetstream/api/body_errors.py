@@ -1,7 +1,5 @@
 """The errors in a request's body that take precedence over a refusal of the request (STR-API-011, CLU-RD-002)."""
 
-from __future__ import annotations
-
 from refjs.core.api_json.cluster_requests import decode_peer_remove
 from refjs.core.api_json.consumer_requests import decode_consumer_create, decode_consumer_pause
 from refjs.core.api_json.fields import is_empty_request

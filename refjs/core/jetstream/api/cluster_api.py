@@ -1,7 +1,5 @@
 """The API endpoints that change a stream's leader or peer set, which a standalone server rejects (CLU-CHG)."""
 
-from __future__ import annotations
-
 from typing import final
 
 from refjs.core.api_json import answers

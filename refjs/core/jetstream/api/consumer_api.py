@@ -1,7 +1,5 @@
 """The consumer endpoints of the JetStream API (CON-API)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final, final
 

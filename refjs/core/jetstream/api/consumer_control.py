@@ -1,7 +1,5 @@
 """The UNPIN and RESET endpoints, which change a consumer's state but not its configuration (CON-PRI-004, CON-RST)."""
 
-from __future__ import annotations
-
 from typing import final
 
 from refjs.core.api_json import answers

@@ -1,7 +1,5 @@
 """The API request handlers of one account, with one class for each group of endpoints."""
 
-from __future__ import annotations
-
 from typing import final
 
 from refjs.core.engine.engine import Engine

@@ -5,8 +5,6 @@ have very many subjects and deleted sequences, so the server encodes them in ste
 steps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import final
 

@@ -1,7 +1,5 @@
 """Queries that the metadata leader sends to stream leaders to build account-wide API responses."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final, final
 

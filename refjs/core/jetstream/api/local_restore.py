@@ -3,8 +3,6 @@
 The stream is added to the metadata log only after the restore is complete (docs/decisions/0027).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import final
 

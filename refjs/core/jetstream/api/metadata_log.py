@@ -1,7 +1,5 @@
 """The interface that API handlers use to access the metadata log, and log compaction on a standalone server."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Final, Protocol, final

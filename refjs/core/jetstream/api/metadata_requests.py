@@ -4,8 +4,6 @@ The system account can make the metadata leader step down, remove or evacuate a 
 metadata quorum.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import final

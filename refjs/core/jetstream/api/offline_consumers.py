@@ -1,7 +1,5 @@
 """Lists the consumers of a stream that has no leader (CLU-RD-002, CLU-RD-004)."""
 
-from __future__ import annotations
-
 from refjs.core.engine.engine import Engine
 from refjs.core.jetstream.api.account_streams import AccountStreams
 from refjs.core.types.plain import decode_consumer_config

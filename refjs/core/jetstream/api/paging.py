@@ -1,7 +1,5 @@
 """Pagination of list responses (STR-API-014)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.api_json.answers import Page

@@ -3,8 +3,6 @@
 nats-server processes each client's requests sequentially, so clients receive responses in request order.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import final

@@ -1,7 +1,5 @@
 """The stream endpoints of the JetStream API (STR)."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final, final
 

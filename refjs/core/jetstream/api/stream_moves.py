@@ -1,7 +1,5 @@
 """Moving stream replicas between the servers of a cluster (CLU-CHG)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import final

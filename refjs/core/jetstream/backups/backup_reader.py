@@ -4,8 +4,6 @@ The backup has the archive format of 2.15, or is the tar archive of an earlier r
 because a small chunk can hold a lot of compressed data.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final, final

@@ -4,8 +4,6 @@ A backup is written incrementally in sequence order, so a large stream is never 
 messages that are removed before the writer reaches them, and messages that are stored after the backup starts.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final, final
 

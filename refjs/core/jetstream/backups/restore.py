@@ -4,8 +4,6 @@ The client sends each chunk of the backup as a request. An empty request ends th
 the stream.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Final, final

@@ -1,7 +1,5 @@
 """A set of sequences that takes one bit for each member of a dense range."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.types.units import Seq

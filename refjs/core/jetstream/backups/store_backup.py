@@ -4,8 +4,6 @@ The message blocks still hold many removed messages. Only later tombstones and t
 which ones. A restore therefore stores every message as it arrives, and removes the deleted ones at the end.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_right
 from collections.abc import Iterator

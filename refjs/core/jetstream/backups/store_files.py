@@ -4,8 +4,6 @@ Invalid input raises ``CorruptData``. The HighwayHash checksums in these files a
 library computes them. The checksums of the S2 stream cover the files from the moment that the backup was made.
 """
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import Final, final
 

@@ -3,8 +3,6 @@
 The archive arrives in pieces, and a file is passed on in pieces too. No name is ever used as a path.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """Parsing and confirmation of the acknowledgements that clients send (CON-ACK-001)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

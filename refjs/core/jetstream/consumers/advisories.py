@@ -3,8 +3,6 @@
 The server publishes an event only if its subject has a subscriber at that moment (EVT-GEN-002).
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.account.account import Account

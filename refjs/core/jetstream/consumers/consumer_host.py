@@ -1,7 +1,5 @@
 """The leader's handler for one consumer, which receives acks and pull requests, delivers messages and runs timers."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections import OrderedDict, deque
 from collections.abc import Callable

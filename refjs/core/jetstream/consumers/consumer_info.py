@@ -1,7 +1,5 @@
 """The part of a consumer's info that every replica of its stream knows (CON-API-011, CLU-INF-001)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from refjs.core.consumer.config import replica_count

@@ -5,8 +5,6 @@ deliveries to the log and sends the messages. A delivery pass is one round of se
 messages.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections import OrderedDict
 from typing import Final, final

@@ -4,8 +4,6 @@
 selected messages as one ``Deliver`` log entry.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """Flow control for push consumers, which limits the bytes that are sent but not yet confirmed (CON-PSH-004)."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.types.rng import Rng

@@ -4,8 +4,6 @@ A pull consumer is not idle while it waits for acks. When a message is queued fo
 active for another ``ack_wait`` period, so that a client can still request the message.
 """
 
-from __future__ import annotations
-
 from typing import final
 
 from refjs.core.consumer.config import INACTIVE_THRESHOLD_DEFAULT_NS

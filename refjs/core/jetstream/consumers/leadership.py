@@ -1,7 +1,5 @@
 """What the hosts of a stream's consumers share for as long as this server leads the stream."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import final
 

@@ -1,7 +1,5 @@
 """The advisories and the timer for paused consumers, which deliver no messages until the pause ends (CON-PAU)."""
 
-from __future__ import annotations
-
 from typing import final
 
 from refjs.core.consumer.consumer import Consumer

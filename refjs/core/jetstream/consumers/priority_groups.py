@@ -4,8 +4,6 @@ The state of a consumer's priority groups is not replicated. A leader that steps
 has failed, the new leader pins a client again, and the previously pinned client receives status 423.
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.api_json.delivery_requests import PullDemand

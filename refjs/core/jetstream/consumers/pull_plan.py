@@ -20,8 +20,6 @@ pull rules, and ``tests/core/jetstream/test_pull_plan.py`` compares the two impl
   new request or message, also end a blocked ``no_wait`` request (CON-PUL-020).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

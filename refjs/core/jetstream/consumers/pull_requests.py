@@ -3,8 +3,6 @@
 The module ``pull_plan`` decides which message each request receives.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """Push delivery, which sends messages to the deliver subject while that subject has a subscriber (CON-PSH)."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.account.account import Account

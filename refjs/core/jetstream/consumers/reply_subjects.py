@@ -5,8 +5,6 @@ these subjects also contains the JetStream domain and a hash of the account name
 CON-PSH-004).
 """
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.engine.options import BrokerOptions

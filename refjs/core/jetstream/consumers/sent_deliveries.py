@@ -6,8 +6,6 @@ still unconfirmed. If a subscriber or its server goes away, the same leader repe
 subscriber. A repeated delivery has its original consumer sequence and delivery count, so a client can recognise it.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable
 from functools import partial

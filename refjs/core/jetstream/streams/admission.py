@@ -1,7 +1,5 @@
 """The work for the few publishes that need it: cleaning their headers and checking storage limits."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.account.account import Account

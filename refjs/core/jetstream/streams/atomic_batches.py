@@ -4,8 +4,6 @@ A committed batch is written to the stream as a single log entry. Only the strea
 After a leader change, the uncommitted batch is lost and the publisher must start again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

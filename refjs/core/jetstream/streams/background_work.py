@@ -1,7 +1,5 @@
 """Work that a replica postpones to later event loop turns, so that it does not delay replies."""
 
-from __future__ import annotations
-
 from typing import final
 
 from refjs.core.engine.timers import Timer

@@ -3,8 +3,6 @@
 The leader decides, because a rule that replicas apply cannot change in existing logs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import final
 

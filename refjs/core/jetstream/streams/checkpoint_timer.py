@@ -4,8 +4,6 @@ A restart decides the entries after the last checkpoint again, from the bytes th
 writes a checkpoint soon after its configuration or a consumer has changed, and when it has become idle.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

@@ -1,7 +1,5 @@
 """The jobs that stop all consumers of a stream, after the end of their ``Leadership`` has silenced them."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.jetstream.consumers.consumer_host import ConsumerHost

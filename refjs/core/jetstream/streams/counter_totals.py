@@ -1,7 +1,5 @@
 """Checks that a counter's latest total can be read, before an increment is added to it."""
 
-from __future__ import annotations
-
 from refjs.core.engine.engine import Engine
 from refjs.core.errors import table
 from refjs.core.errors.table import ApiError

@@ -1,7 +1,5 @@
 """The direct get API, which replies with stored messages and their headers straight from a replica (STR-DIR)."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final, final
 

@@ -4,8 +4,6 @@ Each stored message must be later than the one before it (STR-SEQ-005). A propos
 not give the order of the log. The leader decides, so the entries of every version apply as they always have.
 """
 
-from __future__ import annotations
-
 from refjs.core.jetstream.streams.rare_entries import ServedStream
 from refjs.core.replica.entries import Adopt, GroupEntry, PublishBatch, RestorePart
 from refjs.core.stream.copied import MIRROR, Copied

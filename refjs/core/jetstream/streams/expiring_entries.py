@@ -1,7 +1,5 @@
 """Builds the log entries that can store delete markers."""
 
-from __future__ import annotations
-
 from refjs.core.replica.entries import Adopt
 from refjs.core.replica.metadata_entries import AssignStream
 from refjs.core.stream.entries import Expire

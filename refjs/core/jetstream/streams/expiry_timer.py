@@ -1,7 +1,5 @@
 """Decides when a stream's leader proposes the removal of expired messages (STR-LIM-010)."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.engine.timers import Timer

@@ -5,8 +5,6 @@ messages between two acks grows as a fast batch progresses. Only the stream lead
 that steps down passes that state on. After a leader has failed, the publisher must start a new batch.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

@@ -9,8 +9,6 @@ A new leader that finds a partial restore removes the stream from the metadata. 
 the backup is corrupt or the upload times out.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Callable
 from typing import Final, final

@@ -5,8 +5,6 @@ also names the stream's account. A stream with a single replica produces no lead
 could become its leader.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

@@ -4,8 +4,6 @@ The index still has the message's sequence, subject, time and size, so only its 
 worse than a reported loss. The message is therefore given up unless its original is certain.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

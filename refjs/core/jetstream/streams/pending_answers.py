@@ -3,8 +3,6 @@
 Every replica queues the response to a stream create or update request, but only the current leader sends the response.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import final
 

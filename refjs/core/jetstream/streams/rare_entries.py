@@ -1,7 +1,5 @@
 """What a stream's host does after the log entries that do not occur once per message, and after long ones."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from typing import assert_never
 

@@ -5,8 +5,6 @@ A purge, an update, an expiry and a consumer's deletion are one entry each, whic
 That entry removes whatever the steps have left.
 """
 
-from __future__ import annotations
-
 from refjs.core.jetstream.consumers.acks import Answer
 from refjs.core.jetstream.streams.rare_entries import ServedStream
 from refjs.core.replica.entries import Adopt, BeginRemoval, DeleteConsumer, ReleaseForConsumer, RemoveUnneeded

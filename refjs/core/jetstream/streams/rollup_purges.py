@@ -1,7 +1,5 @@
 """Completes the rollups of messages without interest, which take a second log entry (STR-ROL-005)."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.jetstream.streams.stream_pause import PausedStream

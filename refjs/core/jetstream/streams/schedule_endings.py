@@ -1,7 +1,5 @@
 """Chooses the rule set of the log entries that end a schedule (STR-SCH-010)."""
 
-from __future__ import annotations
-
 from refjs.core.engine.engine import Engine
 from refjs.core.stream.entries import Publish
 from refjs.core.stream.schedules import cancelled_schedule_subject

@@ -4,8 +4,6 @@ The scheduler has no replicated state. Each new leader rebuilds the scheduler fr
 when they last fired.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from heapq import heapify, heappop, heappush
 from typing import Final, final

@@ -4,8 +4,6 @@ The old leader encodes its pinned clients and open fast batches for the next lea
 request as a new request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from refjs.core.consumer.request_queue import PullRequest

@@ -7,8 +7,6 @@ previous leader stopped. After a timeout, a sequence gap, an error response or a
 ``SourceReader`` recovers by requesting a new consumer.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections import deque
 from dataclasses import replace

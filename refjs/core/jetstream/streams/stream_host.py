@@ -1,7 +1,5 @@
 """A stream hosted on this server: the replica, its log, and the client-facing logic that runs on the leader."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, final

@@ -5,8 +5,6 @@ time of its last message, and the origin starts the copy's consumer at the first
 relies on that time alone, so it does not copy the messages of a restored origin twice.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from refjs.core.errors.table import CONSUMER_STREAM_IDENTITY_MISMATCH, ApiError

@@ -17,8 +17,6 @@ Requests and proposals also wait while an entry that they must not miss is being
 a publish needs the room that another stream's entry may make (``await_room``).
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections import deque
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """What a stream tells its clients off the path of a stored message: its info, other acks, and ended deliveries."""
 
-from __future__ import annotations
-
 from refjs.core.api_json import answers
 from refjs.core.consumer.consumer import Delivery
 from refjs.core.engine.engine import Engine

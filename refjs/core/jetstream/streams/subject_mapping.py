@@ -1,7 +1,5 @@
 """A stream's subject transform for incoming messages, and the republishing of stored messages (STR-TRF, STR-RPB)."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from refjs.core.account.account import Account

@@ -1,7 +1,5 @@
 """A cluster in operator mode in virtual time, with real resolver directories."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import re

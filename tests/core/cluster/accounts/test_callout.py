@@ -1,7 +1,5 @@
 """An auth callout service on one server decides the logins on all servers."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A server that has missed an account's update or deletion catches up as soon as it can reach the others."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """In operator mode, an account works on every server, whichever server its clients use."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

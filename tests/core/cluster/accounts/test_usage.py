@@ -1,7 +1,5 @@
 """An account's limits and counters apply to the whole cluster."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

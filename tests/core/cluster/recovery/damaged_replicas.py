@@ -1,7 +1,5 @@
 """Damages a message on several replicas, and reads the stream afterwards."""
 
-from __future__ import annotations
-
 from tests.support.cluster_net import Client, ClusterNet
 
 

@@ -1,7 +1,5 @@
 """A filled stream with three replicas, and the checks of what each one stores."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from refjs.core.cluster.groups.replica_health import ReplicaHealth

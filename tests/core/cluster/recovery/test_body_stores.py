@@ -1,7 +1,5 @@
 """Replicated file streams keep message bodies on disk: memory use, corruption, secure deletes and followers."""
 
-from __future__ import annotations
-
 import json
 import tracemalloc
 from base64 import b64decode

@@ -1,7 +1,5 @@
 """A follower fetches a snapshot in parts, and only what it has missed (docs/decisions/0035)."""
 
-from __future__ import annotations
-
 import tracemalloc
 from typing import Final
 

@@ -1,7 +1,5 @@
 """A message is lost only if no replica can read it, and then it is logged, counted and skipped."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

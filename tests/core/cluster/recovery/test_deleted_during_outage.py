@@ -1,7 +1,5 @@
 """A stream that is deleted or moved while a server is down is removed from its disk, however it learns of that."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.cluster.groups.logs import LEFT, META

@@ -1,7 +1,5 @@
 """A server that leaves a stream, deletes its replica and rejoins must not cause the loss of acknowledged data."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.cluster.groups.logs import META

@@ -1,7 +1,5 @@
 """Server evacuation and removal take effect, and stay in effect, while other changes are in progress."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.cluster.groups.logs import META

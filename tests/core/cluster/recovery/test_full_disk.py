@@ -1,7 +1,5 @@
 """A server whose disk fails a write stops serving streams. The others continue with all acknowledged messages."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

@@ -1,7 +1,5 @@
 """A full disk in a cluster stops only the writes, and a purge frees the space on every replica."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

@@ -1,7 +1,5 @@
 """The response of ``/healthz`` in each state of a clustered server."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """A clustered server starts even if a stream's files are inaccessible or unreadable."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.cluster.groups.logs import META

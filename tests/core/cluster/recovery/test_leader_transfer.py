@@ -1,7 +1,5 @@
 """Leader transfers. After a failed transfer, the leader starts afresh and treats its earlier proposals as old."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

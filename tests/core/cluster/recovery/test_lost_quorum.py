@@ -1,7 +1,5 @@
 """What a cluster still answers when most or all of a stream's servers are down."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """A counter never continues from an older total, unless the user has accepted the loss (STR-CTR-006)."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

@@ -1,7 +1,5 @@
 """How a server reacts when the embedder reports that a peer has connected or disconnected."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.cluster.routes.events import PeerFound, PeerLost

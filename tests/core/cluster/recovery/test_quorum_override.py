@@ -1,7 +1,5 @@
 """After a majority is permanently lost, an operator can override the quorum so that the other servers continue."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

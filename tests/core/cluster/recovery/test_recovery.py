@@ -1,7 +1,5 @@
 """Recovery of servers that restart, lag behind, are wiped or have corrupt disks."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

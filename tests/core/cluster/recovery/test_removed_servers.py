@@ -1,7 +1,5 @@
 """Servers that do not know that they were removed cause no data loss when they keep running or return."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

@@ -1,7 +1,5 @@
 """When servers are replaced by servers with new names, streams regain their replicas in any order of events."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.cluster.groups.logs import META

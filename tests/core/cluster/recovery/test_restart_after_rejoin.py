@@ -1,7 +1,5 @@
 """A server that left a stream and later rejoined it still has the stream after a restart."""
 
-from __future__ import annotations
-
 import pytest
 
 from refjs.core.types.units import SECOND

@@ -1,7 +1,5 @@
 """Random rolling restarts under load, in which each restart waits for ``/healthz`` of the previous server."""
 
-from __future__ import annotations
-
 import json
 import random
 from typing import Final

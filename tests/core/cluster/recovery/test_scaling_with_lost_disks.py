@@ -1,7 +1,5 @@
 """The first servers of a scaled stream do not create it again after they have lost their disks."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

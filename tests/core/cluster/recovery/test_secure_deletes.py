@@ -1,7 +1,5 @@
 """A secure delete removes every copy of its message, and harms no other message (docs/decisions/0034)."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """A corrupt stream log in a cluster is repaired from peers. Without peers, the readable part is served."""
 
-from __future__ import annotations
-
 import re
 from base64 import b64decode
 from collections.abc import Iterator

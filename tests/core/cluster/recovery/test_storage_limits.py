@@ -1,7 +1,5 @@
 """A follower that is over its own ``max_file_store`` or ``max_memory_store``."""
 
-from __future__ import annotations
-
 import random
 from typing import Final
 

@@ -1,7 +1,5 @@
 """A replica reads its messages from the Raft log entries that published them (docs/decisions/0033)."""
 
-from __future__ import annotations
-
 from typing import Any, Final, cast
 
 import pytest

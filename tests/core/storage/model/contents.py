@@ -1,7 +1,5 @@
 """The model: the messages that a stream must hold, as a dictionary. It shares no code with the server."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Injects the events of a schedule, and checks what the servers hold afterwards."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

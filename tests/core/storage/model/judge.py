@@ -1,7 +1,5 @@
 """Compares a stream's replicas, files and memory with the model."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final, NamedTuple
 

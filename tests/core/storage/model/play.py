@@ -1,7 +1,5 @@
 """Plays a trace with a schedule."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """An outage in which disks fail every read. No byte changes, so no message may be lost."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Defines what the storage judge adds to a trace: the servers, their options, and the events between the steps."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from itertools import cycle
 from random import Random

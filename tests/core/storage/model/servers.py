@@ -1,7 +1,5 @@
 """One or three servers on simulated disks, which can lose power after any write."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any, Final, cast
 

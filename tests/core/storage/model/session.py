@@ -4,8 +4,6 @@ The model predicts a request if it has the rules for it. Otherwise it takes over
 request, so that faults are still judged on streams with any settings.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping, Sequence
 from itertools import count

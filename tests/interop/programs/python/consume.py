@@ -1,7 +1,5 @@
 """Prints each message of a consumer of the stream S, with the client's defaults. The arguments are URL and CONSUMER."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from contextlib import suppress

@@ -4,8 +4,6 @@
 The lines contain nothing that varies between runs, so the output must be the same for both servers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -5,8 +5,6 @@ In the modes ``concurrent`` and ``sequential``, each case creates a test server 
 ``real``, all cases share one server, divide their durations by their scale, and sleep.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys
