@@ -133,8 +133,8 @@
   story: The sweep of an interest stream removes a delivered message once any remaining consumer has acknowledged it.
   module: refjs.core.replica.retention
   function: find_unneeded_messages
-  sound: not any(consumer.awaits(m.seq) for consumer in candidates[m.subject])
-  faulty: not (candidates[m.subject] and all(consumer.awaits(m.seq) for consumer in candidates[m.subject]))
+  sound: not any(consumer.awaits(message.seq) for consumer in consumers)
+  faulty: not (consumers and all(consumer.awaits(message.seq) for consumer in consumers))
 
 # Consumers.
 
