@@ -142,6 +142,8 @@ class Replica:
         """The list that collects removed messages for an observer (``engine.observer``), or None."""
         self.erased: list[StoredMessage] = []
         """The securely deleted messages that must still be overwritten on disk."""
+        self.unmatched_end: Seq = 0
+        """The sequence below which a change to interest retention may have left messages. It is not stored."""
         self.is_emptied = False
         """Whether a purge has emptied the stream since the log was last flushed, even if new messages followed."""
         self.applies_format_5 = False
@@ -523,6 +525,8 @@ class Replica:
         outcome = yield from self._apply_to_stream(entry)
         if isinstance(outcome, Removed):
             yield from self._notify_consumers_of_markers(outcome.markers)
+        if retention.is_change_to_interest(before, self.stream.config.retention):
+            self.unmatched_end = self.stream.store.last_seq + 1
         yield from retention.apply_policy_change(
             self.stream, before, self.find_retaining_consumers, has_consumers=bool(self.consumers)
         )

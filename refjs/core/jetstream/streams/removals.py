@@ -40,17 +40,23 @@ def finish_begun_removals(host: ServedStream) -> None:
 def remove_unmatched_messages(host: ServedStream) -> Steps[None]:
     """Remove the messages that a change to interest retention has left, although no filter matches them (STR-RET-005).
 
-    As in nats-server, only the new leader of several replicas does so.
+    As in nats-server, only the new leader of several replicas does so. Other unmatched messages stay, because a
+    damaged log may have lost their consumer.
     """
     replica, store = host.replica, host.replica.stream.store
     if replica.stream.config.retention is not Retention.INTEREST or len(host.assignment.peers) == 1:
         return
-    if not replica.consumers or not all(each.filters for each in replica.consumers.values()):
+    if (
+        replica.unmatched_end <= store.first_seq
+        or not replica.consumers
+        or not all(each.filters for each in replica.consumers.values())
+    ):
         return
     start, end = store.last_seq + 1, 0
     for chain in store.subjects.values.values():
         if not replica.consumers_for_subject(chain.subject):
             start, end = min(start, chain.oldest_seq), max(end, chain.newest_seq + 1)
         yield 1
+    end = min(end, replica.unmatched_end)
     if start < end and host.leading:
         host.propose_and_pause(ReleaseForConsumer("", start, end))
