@@ -1,7 +1,7 @@
 """Type aliases for the core's units and identifiers.
 
 Quantities are plain aliases, and all times and durations are in nanoseconds. Identifiers use ``NewType`` so that the
-type checker catches mix-ups between them (docs/decisions/0004).
+type checker catches mix-ups between them.
 """
 
 from typing import Final, NewType
