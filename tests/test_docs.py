@@ -57,7 +57,7 @@ def test_paths_named_in_the_docs_exist() -> None:
         for page in PAGES
         for path in _PATH.findall(page.read_text(encoding="utf-8"))
     }
-    assert [name for name in sorted(named) if not any(ROOT.glob(name[1].rstrip("/").replace("NNNN", "0001*")))] == []
+    assert [name for name in sorted(named) if not any(ROOT.glob(name[1].rstrip("/").replace("NNNN", "0002*")))] == []
 
 
 def stale_references(docstring: str) -> Iterator[str]:
