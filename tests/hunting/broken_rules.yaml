@@ -147,11 +147,11 @@
 
 - name: rule 28
   module: refjs.core.stream.stream
-  sound: if gone.subject in self.store.subjects or gone
-  faulty: if gone
+  sound: is_last = gone.subject not in self.store.subjects and gone
+  faulty: is_last = gone
 
 - name: rule 29
-  module: refjs.core.stream.stream
+  module: refjs.core.stream.markers
   sound: return has_reason or get(block, b"KV-Operation") == b"PURGE"
   faulty: return has_reason
 

@@ -69,6 +69,9 @@ class Witness(Protocol):
     def on_response(self, account: str, message: Message) -> None:
         """Report a message that the server has made, and will send after the current operation."""
 
+    def on_entry_proposed(self, group: str, entry: GroupEntry) -> None:
+        """Report an entry that a stream's leader proposes, other than a plain publish."""
+
     def on_long_entry_started(self, group: str, entry: GroupEntry) -> None:
         """Report that a replica begins an entry that may take several turns."""
 

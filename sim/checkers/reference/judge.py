@@ -13,7 +13,7 @@ from refjs.core.broker.broker import Broker
 from refjs.core.consumer.consumer import Applied
 from refjs.core.engine.observer import Change
 from refjs.core.jetstream.streams.stream_host import StreamHost
-from refjs.core.replica.entries import Adopt, CreateConsumer, GroupEntry
+from refjs.core.replica.entries import Adopt, CreateConsumer, ForConsumer, GroupEntry
 from refjs.core.storage.body_store import LostBodyError, UnreadableMessage
 from refjs.core.stream.copied import Unexpected
 from refjs.core.types.message import LostMessage, Message
@@ -161,6 +161,11 @@ class ReferenceJudge:
                 self._removed_together[term.group].append(seqs)
 
     # -- entries --------------------------------------------------------------------------------------------------
+
+    def on_entry_proposed(self, group: str, entry: GroupEntry) -> None:
+        """Start the model of a new leader, which may apply an entry in its first turn."""
+        if not isinstance(entry, ForConsumer):
+            self._find_term(self._find_host(group))
 
     def on_long_entry_started(self, group: str, entry: GroupEntry) -> None:
         """Note an entry that a stop may interrupt."""

@@ -130,7 +130,7 @@ def test_patches_of_one_function_combine_and_are_undone() -> None:
         ([APPENDING | {"function": "missing"}], "has no function missing"),
         ([APPENDING | {"sound": "self"}], "times, not once"),
         ([APPENDING | {"faulty": "(("}], "patch 1 does not apply"),
-        ([APPENDING | {"sound": "from __future__ import annotations"}], "is not inside a function"),
+        ([APPENDING | {"sound": "from collections import deque"}], "is not inside a function"),
         ([APPENDING, APPENDING], "change the same text"),
     ],
 )

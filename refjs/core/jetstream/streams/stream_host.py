@@ -475,6 +475,8 @@ class StreamHost(ServedStream):
         if self.pause.defers:
             self.pause.defer(partial(self._propose_entry, entry, answer, pauses=pauses))
             return
+        if self.engine.router.witness is not None:
+            self.engine.router.witness.on_entry_proposed(self.assignment.group, entry)
         stores_markers = stamp_entry(self, entry)
         index = self.log.propose(entry)
         if index == 0:
