@@ -10,27 +10,27 @@ from enum import StrEnum, unique
 from typing import Final
 
 from refjs.conform.language.matching import Json
+from refjs.core.types.profile import ADDITIONS
 
 _READ_FIELDS: Final = frozenset(
     """
-    ack_floor ack_policy ack_wait active allow_atomic allow_batched allow_direct allow_msg_counter allow_msg_schedules
-    allow_msg_ttl allow_rollup_hdrs alternates api backoff batch bytes cluster code compression config consumer
-    consumer_count consumer_limits consumer_seq consumers count created current data deleted deleted_details deliver
-    deliver_group deliver_policy deliver_subject delivered deny_delete deny_purge description dest direct discard
-    discard_new_per_subject domain duplicate duplicate_window durable_name err_code error errors external
-    filter_subject filter_subjects first_seq first_ts flow_control group hdrs headers_only idle_heartbeat
-    inactive_threshold inflight lag last_active last_seq last_ts leader leader_since level limit limits lost
-    max_ack_pending max_age max_batch max_bytes max_bytes_required max_consumers max_deliver max_expires max_memory
-    max_msg_size max_msgs max_msgs_per_subject max_storage max_streams max_waiting mem_storage memory
+    ack_floor ack_policy ack_wait active allow_direct allow_rollup_hdrs alternates api backoff batch bytes cluster code
+    compression config consumer consumer_count consumer_limits consumer_seq consumers count created current data
+    deleted deleted_details deliver deliver_group deliver_policy deliver_subject delivered deny_delete deny_purge
+    description dest direct discard discard_new_per_subject domain duplicate duplicate_window durable_name err_code
+    error errors external filter_subject filter_subjects first_seq first_ts flow_control group hdrs headers_only
+    idle_heartbeat inactive_threshold inflight lag last_active last_seq last_ts leader leader_since level limit limits
+    lost max_ack_pending max_age max_batch max_bytes max_bytes_required max_consumers max_deliver max_expires
+    max_memory max_msg_size max_msgs max_msgs_per_subject max_storage max_streams max_waiting mem_storage memory
     memory_max_stream_bytes message messages metadata mirror mirror_direct msgs name no_ack num_ack_pending num_deleted
     num_pending num_redelivered num_replicas num_subjects num_waiting offline offset opt_start_seq opt_start_time
-    pause_remaining pause_until paused persist_mode pinned_client_id pinned_ts placement priority_groups
-    priority_policy priority_timeout purged push_bound raft_group rate_limit_bps replay_policy replicas republish
-    reserved_memory reserved_storage reset_seq retention sample_freq sealed seq sources src state storage
-    storage_max_stream_bytes stream stream_name stream_seq streams subject subject_delete_marker_ttl subject_transform
-    subject_transforms subjects success tags template_owner tiers time total ts val
+    pause_remaining pause_until paused pinned_client_id pinned_ts placement priority_groups priority_policy
+    priority_timeout purged push_bound raft_group rate_limit_bps replay_policy replicas republish reserved_memory
+    reserved_storage reset_seq retention sample_freq sealed seq sources src state storage storage_max_stream_bytes
+    stream stream_name stream_seq streams subject subject_transform subject_transforms subjects success tags
+    template_owner tiers time total ts val
     """.split()  # noqa: SIM905 (one name per line would take 130 lines)
-)
+) | {name for each in ADDITIONS for name in each.stream_settings}
 """The fields of JetStream API responses that at least one official client decodes."""
 _MAPS: Final = ("subjects", "metadata", "tiers")
 """The objects whose keys are data instead of field names."""

@@ -7,35 +7,32 @@ from typing import Final
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.stripping import strip_request
 from refjs.conform.traces.trace import Request, Step, Trace
-from refjs.core.types.profile import Profile
+from refjs.core.types.profile import ADDITIONS, Profile
+
+_AMBIGUOUS: Final = ("batch", "consumer")
+"""The new fields whose names nats-server 2.10 already has in other requests."""
+_OF_MULTI_LAST: Final = ("up_to_seq", "up_to_time")
+"""The fields that qualify ``multi_last``, which gives the request its level."""
 
 _LEVELS: Final[Mapping[str, int]] = {
-    "allow_msg_ttl": 1,
-    "subject_delete_marker_ttl": 1,
-    "pause_until": 1,
-    "priority_groups": 1,
-    "priority_policy": 1,
-    "priority_timeout": 1,
+    **{
+        name: each.api_level
+        for each in ADDITIONS
+        for name in each.stream_settings + each.other_fields
+        if name not in _AMBIGUOUS + _OF_MULTI_LAST
+    },
+    # ``ADDITIONS`` has neither the fields of pull requests nor headers.
     "group": 1,
     "min_pending": 1,
     "min_ack_pending": 1,
     "id": 1,
-    "multi_last": 1,
-    "start_time": 1,
-    "pedantic": 1,
     "Nats-TTL": 1,
     "Nats-Expected-Last-Subject-Sequence-Subject": 1,
-    "allow_atomic": 2,
-    "allow_msg_counter": 2,
-    "allow_msg_schedules": 2,
-    "persist_mode": 2,
-    "no_hdr": 2,
     "priority": 2,
     "Nats-Batch-Id": 2,
     "Nats-Incr": 2,
     "Nats-Schedule": 2,
     "Nats-Required-Api-Level": 2,
-    "allow_batched": 4,
     "Nats-Schedule-Source": 4,
     "Nats-Schedule-Rollup": 4,
     "Nats-Schedule-Time-Zone": 4,
@@ -45,10 +42,12 @@ _LEVELS: Final[Mapping[str, int]] = {
 """The API level that introduced each field or header. Unlisted fields and headers exist in nats-server 2.10."""
 
 _SUBJECTS: Final[Mapping[str, int]] = {
-    "$JS.API.CONSUMER.PAUSE.": 1,
-    "$JS.API.CONSUMER.UNPIN.": 1,
-    "$JS.API.CONSUMER.RESET.": 4,
+    f"$JS.API.{name}.": each.api_level
+    for each in ADDITIONS
+    for name in each.requests
+    if ".PEER." not in name and name != "STREAM.CANCEL_MOVE"
 }
+"""The API level that introduced each request. The requests that move replicas do not raise a trace's level."""
 _VALUES: Final[Mapping[tuple[str, Json], int]] = {
     ("priority_policy", "prioritized"): 2,
     ("ack_policy", "flow_control"): 4,

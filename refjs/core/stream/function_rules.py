@@ -26,7 +26,7 @@ from refjs.core.types.config import (
     StreamConfig,
     SubjectTransform,
 )
-from refjs.core.types.profile import Profile
+from refjs.core.types.profile import ADDITIONS, Profile
 from refjs.core.types.units import SECOND
 
 _EVERYTHING: Final = ">"
@@ -34,12 +34,15 @@ _EVERYTHING: Final = ">"
 
 def required_api_level(config: StreamConfig) -> int:
     """Return the API level that a server needs to support the stream's options (STR-CFG-038)."""
-    if config.allow_batched:
-        return 4
-    newer = config.allow_msg_counter or config.allow_atomic or config.allow_msg_schedules
-    if newer or config.persist_mode is PersistMode.ASYNC:
-        return 2
-    return 1 if config.allow_msg_ttl or config.subject_delete_marker_ttl else 0
+    levels = [each.api_level for each in ADDITIONS for name in each.stream_settings if _is_set(config, name)]
+    return max(levels, default=0)
+
+
+def _is_set(config: StreamConfig, name: str) -> bool:
+    """Return whether the setting ``name`` differs from its default."""
+    value: object = getattr(config, name)
+    default: object = getattr(StreamConfig(), name)
+    return value != default
 
 
 def check_feature_settings(config: StreamConfig, profile: Profile, *, pedantic: bool) -> ApiError | None:

@@ -4,7 +4,6 @@ Each intentional difference between releases has a field in ``Profile``. Other m
 compare version numbers.
 """
 
-from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final, final
 
@@ -122,33 +121,60 @@ RELEASES: Final[tuple[str, ...]] = (
 """The nats-server releases whose behaviour was measured, oldest first."""
 
 
-_BROUGHT: Final[Mapping[Version, tuple[str, ...]]] = {
-    (2, 11, 0): (
-        "allow_msg_ttl",
-        "subject_delete_marker_ttl",
-        "pause_until",
-        "priority_groups",
-        "priority_policy",
-        "priority_timeout",
-        "pedantic",
-        "start_time",
-        "batch",
-        "multi_last",
-        "up_to_seq",
-        "up_to_time",
+@final
+@dataclass(frozen=True, slots=True)
+class Additions:
+    """What one release added to the JetStream API."""
+
+    since: Version
+    api_level: int
+    stream_settings: tuple[str, ...] = ()
+    """Fields of ``StreamConfig``. A stream that sets one of them requires ``api_level`` (STR-CFG-038)."""
+    other_fields: tuple[str, ...] = ()
+    """The other fields of configurations and of message-get requests."""
+    requests: tuple[str, ...] = ()
+
+
+ADDITIONS: Final = (
+    Additions(
+        since=(2, 11, 0),
+        api_level=1,
+        stream_settings=("allow_msg_ttl", "subject_delete_marker_ttl"),
+        other_fields=(
+            "pause_until",
+            "priority_groups",
+            "priority_policy",
+            "priority_timeout",
+            "pedantic",
+            "start_time",
+            "batch",
+            "multi_last",
+            "up_to_seq",
+            "up_to_time",
+        ),
+        requests=("CONSUMER.PAUSE", "CONSUMER.UNPIN"),
     ),
-    (2, 12, 0): ("allow_msg_counter", "allow_atomic", "allow_msg_schedules", "persist_mode", "no_hdr"),
-    (2, 14, 0): ("allow_batched", "consumer"),
-}
-"""The fields of configurations and message-get requests, by the release that introduced them."""
-
-
-_ANSWERED: Final[Mapping[Version, tuple[str, ...]]] = {
-    (2, 11, 0): ("CONSUMER.PAUSE", "CONSUMER.UNPIN"),
-    (2, 14, 0): ("CONSUMER.RESET",),
-    (2, 15, 0): ("CONSUMER.PEER.REMOVE", "CONSUMER.PEER.EVACUATE", "STREAM.PEER.EVACUATE", "STREAM.CANCEL_MOVE"),
-}
-"""The API requests, by the release that introduced them."""
+    Additions(
+        since=(2, 12, 0),
+        api_level=2,
+        stream_settings=("allow_msg_counter", "allow_atomic", "allow_msg_schedules", "persist_mode"),
+        other_fields=("no_hdr",),
+    ),
+    Additions(since=(2, 12, 5), api_level=3),
+    Additions(
+        since=(2, 14, 0),
+        api_level=4,
+        stream_settings=("allow_batched",),
+        other_fields=("consumer",),
+        requests=("CONSUMER.RESET",),
+    ),
+    Additions(
+        since=(2, 15, 0),
+        api_level=5,
+        requests=("CONSUMER.PEER.REMOVE", "CONSUMER.PEER.EVACUATE", "STREAM.PEER.EVACUATE", "STREAM.CANCEL_MOVE"),
+    ),
+)
+"""The additions since 2.10. Profiles, a stream's required API level and the conformance suite all read this table."""
 
 
 def profile(release: str) -> Profile:
@@ -157,13 +183,15 @@ def profile(release: str) -> Profile:
         raise ValueError(f"no profile for release {release!r}: known are {RELEASES[0]} to {RELEASES[-1]}")
     major, minor, patch = (int(part) for part in release.split("."))
     version = (major, minor, patch)
-    level = _api_level(version)
+    level = max([each.api_level for each in ADDITIONS if each.since <= version], default=0)
+    later = [each for each in ADDITIONS if each.since > version]
+    unknown = frozenset([name for each in later for name in each.stream_settings + each.other_fields])
     return Profile(
         release=release,
         api_level=level,
         info_api_level=level if version >= (2, 12, 0) else 0,
-        newer_members=_names_added_after_version(version, _BROUGHT),
-        newer_requests=_names_added_after_version(version, _ANSWERED),
+        newer_members=unknown,
+        newer_requests=frozenset([name for each in later for name in each.requests]),
         strict_json=version >= (2, 12, 0),
         invalid_json_reason=version >= (2, 11, 0),
         checks_required_api_level=version >= (2, 12, 0),
@@ -173,14 +201,14 @@ def profile(release: str) -> Profile:
         expected_subject_needs_sequence=version >= (2, 12, 0),
         rollup_passes_discard_new=version >= (2, 14, 0),
         max_waiting_heartbeat_silent=version >= (2, 11, 5),
-        direct_get_no_hdr=version >= (2, 12, 0),
+        direct_get_no_hdr="no_hdr" not in unknown,
         default_max_consumers=1000 if version >= (2, 15, 1) else 0,
-        per_message_ttl=version >= (2, 11, 0),
+        per_message_ttl="allow_msg_ttl" not in unknown,
         switches_ttl_on=version >= (2, 11, 2),
-        counters=version >= (2, 12, 0),
-        atomic_batches=version >= (2, 12, 0),
-        fast_batches=version >= (2, 14, 0),
-        schedules=version >= (2, 12, 0),
+        counters="allow_msg_counter" not in unknown,
+        atomic_batches="allow_atomic" not in unknown,
+        fast_batches="allow_batched" not in unknown,
+        schedules="allow_msg_schedules" not in unknown,
         versioned_assets=version >= (2, 11, 0),
         updates_max_consumers=version >= (2, 12, 5),
         window_of_sources=version < (2, 14, 0),
@@ -201,15 +229,6 @@ def profile(release: str) -> Profile:
         fast_batch_reports_quota=version >= (2, 15, 4),
         exhausts_on_timeout=version >= (2, 15, 4),
     )
-
-
-def _names_added_after_version(version: Version, brought: Mapping[Version, tuple[str, ...]]) -> frozenset[str]:
-    return frozenset(name for since, names in brought.items() if version < since for name in names)
-
-
-def _api_level(version: Version) -> int:
-    levels = [((2, 15, 0), 5), ((2, 14, 0), 4), ((2, 12, 5), 3), ((2, 12, 0), 2), ((2, 11, 0), 1)]
-    return next((level for since, level in levels if version >= since), 0)
 
 
 DEFAULT: Final = profile("2.15.4")
