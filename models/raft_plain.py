@@ -157,7 +157,7 @@ class PlainRaft:
 
     def _run_event(self, server: int, event: Callable[[Raft], None]) -> _Step:
         """Return the effect of one event on one server, assuming that disk writes are durable immediately."""
-        raft = self._servers[server].fork(NullStore())
+        raft = self._servers[server].fork_server(NullStore())
         event(raft)
         return self._drain_ready(raft)
 
@@ -178,7 +178,7 @@ class PlainRaft:
         return raft
 
     def _intern_server(self, raft: Raft) -> int:
-        number = self._numbers.setdefault((raft.me, *raft.fingerprint()), len(self._servers))
+        number = self._numbers.setdefault((raft.me, *raft.fingerprint_server()), len(self._servers))
         if number == len(self._servers):
             self._servers.append(raft)
             self._accepted.append(-1)

@@ -45,7 +45,7 @@ class Server:
         raft, durable = self.raft, self.durable
         held = tuple(sorted({(wait, encode(message)) for wait, message in raft.state.outbox.held_messages()}))
         is_new_group = raft.state.is_new_group and raft.last_index == 0
-        known = (raft.me, raft.fingerprint(), is_new_group, held, self.is_syncing())
+        known = (raft.me, raft.fingerprint_server(), is_new_group, held, self.is_syncing())
         snapshot = (_snapshot_fingerprint(raft.state.snapshot), raft.state.snapshot_wanted)
         # The fingerprint omits the bytes of the hard state file, because only the last record affects recovery.
         log = b"" if self.drive is None else self.drive.read(LOG)
@@ -82,7 +82,7 @@ class Server:
         """Return an independent copy of the server."""
         drive = None if self.drive is None else self.drive.fork()
         store = NullStore() if drive is None else open_log_store(drive)[0]
-        copy = Server(self.raft.fork(store), self.durable, self.ticket, drive)
+        copy = Server(self.raft.fork_server(store), self.durable, self.ticket, drive)
         copy.applied = self.applied
         return copy
 
@@ -134,7 +134,7 @@ class Server:
                     self.sync()
             if self.raft.state.snapshot_wanted:  # The production server also compacts and offers a snapshot here.
                 self.compact()
-                self.raft.offer(encode_snapshot(self.applied))
+                self.raft.offer_snapshot(encode_snapshot(self.applied))
             elif ready.sync == 0 or slow_sync:
                 return sent
 

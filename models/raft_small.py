@@ -57,7 +57,7 @@ PROPERTY_IDS: Final = {
 }
 """A description of each property that the Raft model checks, keyed by property ID."""
 ASSERTIONS: Final = "CHECK"
-"""The property ID that is reported when an assertion fails in a step or in ``Raft.check``."""
+"""The property ID that is reported when an assertion fails in a step or in ``check_invariants``."""
 
 _MOVES: Final = 1
 _HEARS: Final = 2
@@ -251,7 +251,7 @@ class RaftModel(Model[int]):
         try:
             subject = event(fork)
             sent = self._collect_sent_messages(subject)
-            subject.raft.check()
+            subject.raft.check_invariants()
         except (AssertionError, LookupError) as error:
             return Step(f"{label}: {error}", server, 0, ASSERTIONS)
         fault = _find_step_violation(before, subject, restarted=subject is not fork)

@@ -478,7 +478,7 @@ def _check_invariants(seen: Seen, raft: Raft) -> None:
     seen.unchecked += 1
     if seen.unchecked * _CHECKED >= memory_log.last_index - memory_log.base_index:
         seen.unchecked = 0
-        raft.check()
+        raft.check_invariants()
     for progress in raft.state.progress.values():
         progress.check(memory_log.last_index)
 

@@ -191,7 +191,7 @@ class Replica:
         if order.members and self._skips_safe_membership_steps:
             self.raft.change_peers(order.members)
         if not order.members and self.raft.leads() and len(peers) > 1:
-            self.raft.transfer(peers[(peers.index(self.raft.me) + 1) % len(peers)], now)
+            self.raft.transfer_leadership(peers[(peers.index(self.raft.me) + 1) % len(peers)], now)
 
     def _compact_log_if_due(self, first: int, last: int) -> None:
         """Compact the log into a snapshot after every ``compact_every`` applied entries."""

@@ -67,7 +67,7 @@ class Net:
         """Process the pending output of ``name``."""
         raft = self.rafts[name]
         while True:
-            raft.check()
+            raft.check_invariants()
             ready = raft.ready()
             self.wire += ready.messages
             if ready.snapshot is not None:

@@ -23,7 +23,7 @@ class Watch:
     def look(self) -> None:
         """Check the current state."""
         for name, raft in self.net.rafts.items():
-            raft.check()
+            raft.check_invariants()
             self._one_vote(name)
             self._election_safety(name)
             self._state_machine_safety(name)

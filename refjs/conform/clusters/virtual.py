@@ -192,7 +192,7 @@ class VirtualCluster:
         leader = self.leader(part)
         if leader and leader != successor:
             group = self.find_raft_groups(part)[leader]
-            group.raft.transfer(ServerId(successor), self.now)
+            group.raft.transfer_leadership(ServerId(successor), self.now)
             group.schedule_processing()
             self.run(2 * SECOND)
 

@@ -264,7 +264,7 @@ class DetachedMember:
             if ticket:
                 waiting.append((group, ticket))
             self._compaction.apply_and_compact(group, jetstream)
-            if group.raft.lags() or group.has_reclaimable_space():
+            if group.raft.has_unapplied_entries() or group.has_reclaimable_space():
                 group.schedule_processing()
             cluster.refresh_group_timer_and_state(group)
         if waiting:

@@ -308,7 +308,7 @@ class Node:
                 self.broker.take(event, now)
             case Stopping():
                 for group in self._logs.groups.values():  # A follower that loses its quorum still serves direct gets.
-                    group.raft.beat_now(now)
+                    group.raft.send_heartbeats_now(now)
                     group.schedule_processing()
                 self.broker.take(event, now)
                 self._compact_at_shutdown()
@@ -335,7 +335,7 @@ class Node:
                     event.peer
                 )  # the server may have restarted, so its next status starts afresh
                 for group in self._logs.groups.values():
-                    group.raft.find(event.peer, group.turn(), now)
+                    group.raft.handle_new_connection(event.peer, group.turn(), now)
                     group.schedule_processing()
             case PeerLost():
                 self._on_peer_lost(event.peer, now)
@@ -370,7 +370,7 @@ class Node:
         if self.cluster.pauses_for_handover:
             self._handovers.begin(group, successor)
         else:
-            group.raft.transfer(successor, self._logs.now)
+            group.raft.transfer_leadership(successor, self._logs.now)
             group.schedule_processing()
 
     def _receive_peer_message(self, message: PeerMessage, now: Nanos) -> None:
@@ -466,7 +466,7 @@ class Node:
         now = self._logs.now
         self._handovers.recover_pulls_from_peer(peer, now)
         for group in self._logs.groups.values():
-            group.raft.lose(peer, now)
+            group.raft.handle_lost_connection(peer, now)
             group.schedule_processing()
 
     def _should_keep_silent_peer_interest(self, key: Key) -> bool:
@@ -478,7 +478,7 @@ class Node:
 
     def _bootstrap_meta_group(self, members: tuple[ServerId, ...], now: Nanos) -> None:
         meta = self._logs.groups.get(META)
-        if meta is not None and meta.raft.found(members, now):
+        if meta is not None and meta.raft.bootstrap_group(members, now):
             meta.schedule_processing()
 
     def _finish_event_processing(self, effects: list[NodeEffect], now: Nanos) -> None:
@@ -556,7 +556,9 @@ class Node:
                 self._compaction.apply_and_compact(group, self.broker.jetstream)
             except DiskError as error:  # a partly applied entry is applied again when the log is next opened
                 self._logs.report_disk_error(group, error)
-        if group.raft.lags() or ((group.has_reclaimable_space() or group.work.has_more) and not self._logs.fault):
+        if group.raft.has_unapplied_entries() or (
+            (group.has_reclaimable_space() or group.work.has_more) and not self._logs.fault
+        ):
             self._lagging.append(group)
         if group.wanted and group.has_changes and group.raft.leads():
             group.schedule_processing()  # the applied entries may allow the membership change to continue
@@ -760,7 +762,7 @@ class Node:
         """Assert every invariant of the broker and of its groups."""
         self.broker.check_invariants()
         for group in self._logs.groups.values():
-            group.raft.check()
+            group.raft.check_invariants()
             is_volatile = group.memory_files is not None and group.memory_files.is_in_memory
             assert not (is_volatile and group.other_members()), "a log that other servers copy must be on the disk"
 

@@ -64,7 +64,7 @@ def on_request_vote(state: State, request: RequestVote) -> None:
     """Handle a vote request or a pre-vote request."""
     # A server with an active leader ignores a vote request for a higher term, so a disruptive server cannot depose the
     # leader (thesis, 4.2.3). Vote requests that belong to a leadership transfer are never ignored. The ignored vote
-    # request is saved, and `Raft.lose` processes it if the leader turns out to be gone.
+    # request is saved, and `handle_lost_connection` processes it if the leader turns out to be gone.
     if _has_active_leader(state) and not request.transfer and request.term > state.term:
         state.early = request
         return

@@ -206,7 +206,7 @@ class Raft:
             self._halt_on_disk_error(error)
             return 0
 
-    def transfer(self, target: ServerId, now: Nanos) -> bool:
+    def transfer_leadership(self, target: ServerId, now: Nanos) -> bool:
         """Start a leadership transfer to ``target``, and return whether the transfer started.
 
         The target server takes over as leader once its log is up to date. The old leader rejects proposals until the
@@ -220,7 +220,7 @@ class Raft:
         hand_over(state)
         return True
 
-    def found(self, peers: Peers, now: Nanos) -> bool:
+    def bootstrap_group(self, peers: Peers, now: Nanos) -> bool:
         """Bootstrap the group with ``peers`` as its initial voters, for servers that started without a membership.
 
         Return False if the server is halted or the group has already been bootstrapped.
@@ -234,7 +234,7 @@ class Raft:
             state.election_at = now
         return True
 
-    def lose(self, peer: ServerId, now: Nanos) -> None:
+    def handle_lost_connection(self, peer: ServerId, now: Nanos) -> None:
         """Handle the loss of the connection to ``peer``. If ``peer`` was the leader, schedule an early election.
 
         Another server may have detected the leader's failure first and already requested this server's vote. If this
@@ -248,7 +248,7 @@ class Raft:
             if early is not None:
                 self.step(early, now)
 
-    def find(self, peer: ServerId, turn: int, now: Nanos) -> None:
+    def handle_new_connection(self, peer: ServerId, turn: int, now: Nanos) -> None:
         """Handle a new connection to ``peer``. A leader schedules a heartbeat, and others look for a leader."""
         state = self.state
         if state.role is not Role.LEADER:
@@ -256,7 +256,7 @@ class Raft:
         elif peer in state.progress:
             state.heartbeat_at = now
 
-    def beat_now(self, now: Nanos) -> None:
+    def send_heartbeats_now(self, now: Nanos) -> None:
         """Send a heartbeat ahead of time, which tells the followers the commit index."""
         state = self.state
         if state.role is Role.LEADER and not self.halted:
@@ -293,7 +293,7 @@ class Raft:
         order = sorted({*self.peers, peer, self.me})
         return (order.index(self.me) - order.index(peer) - 1) % len(order)
 
-    def renew(self, now: Nanos) -> None:
+    def request_snapshot(self, now: Nanos) -> None:
         """Request a snapshot from the leader because the local state machine has lost data.
 
         Call this method repeatedly until the snapshot arrives. Losing state machine data does not affect the server's
@@ -395,7 +395,7 @@ class Raft:
             state.election_at = now
         advance_commit(state)
 
-    def give_up(self, voters: Peers) -> None:
+    def record_removed_voters(self, voters: Peers) -> None:
         """Record which ``voters`` an operator has permanently removed, replacing the previous list.
 
         An election among servers with empty logs does not wait for votes from removed voters.
@@ -427,7 +427,7 @@ class Raft:
         except DiskError as error:
             self._halt_on_disk_error(error)
 
-    def offer(self, data: bytes) -> None:
+    def offer_snapshot(self, data: bytes) -> None:
         """Provide ``data``, a full snapshot at the last applied index, for followers that need a snapshot."""
         state = self.state
         state.offered = Snapshot(
@@ -440,7 +440,7 @@ class Raft:
         if self.state.memory_log.term_at(index) == term:
             self.state.commit = max(self.state.commit, index)
 
-    def snapshots_in_flight(self) -> list[int]:
+    def list_snapshots_in_flight(self) -> list[int]:
         """Return the indexes of the snapshots that this leader is sending."""
         transfers = [each.snapshot_transfer for each in self.state.progress.values()]
         return [each.snapshot.index for each in transfers if each is not None]
@@ -475,7 +475,7 @@ class Raft:
         state.snapshot, state.snapshot_wanted = state.store.kept(snapshot), False
         state.memory_log.compact(max(state.memory_log.base_index, _last_index_to_drop(state, index)))
 
-    def lags(self) -> bool:
+    def has_unapplied_entries(self) -> bool:
         """Return whether some committed entries have not yet been returned by ``ready``."""
         return self.state.applied < self.state.commit and not self.halted
 
@@ -492,8 +492,8 @@ class Raft:
     def ready(self, *, applies: bool = True) -> Ready:
         """Return the messages to send, the entries to apply and the fsync to perform, each only once.
 
-        If the ``ready_bytes`` limit leaves some committed entries for a later call, the ``lags`` method returns True.
-        Without ``applies``, all of them are left.
+        If the ``ready_bytes`` limit leaves some committed entries for a later call, ``has_unapplied_entries`` returns
+        True. Without ``applies``, all of them are left.
         """
         state = self.state
         if not self.halted:
@@ -515,17 +515,17 @@ class Raft:
         state.memory_log.compact(min(state.applied, state.store.spare(state.memory_log.base_index)))
         return Ready(messages, ticket, committed, snapshot)
 
-    def fork(self, store: Store) -> Raft:
+    def fork_server(self, store: Store) -> Raft:
         """Return an independent copy of this server that writes to ``store``."""
         copy = Raft(self.state.fork(store))
         copy.halted = self.halted
         return copy
 
-    def fingerprint(self) -> tuple[object, ...]:
+    def fingerprint_server(self) -> tuple[object, ...]:
         """Return a hashable value that identifies this server's state, excluding its timers."""
         return (self.halted, *self.state.fingerprint())
 
-    def check(self) -> None:
+    def check_invariants(self) -> None:
         """Assert the invariants that must hold between calls."""
         if not self.halted:
             self.state.check()

@@ -313,7 +313,7 @@ def test_a_leader_that_missed_an_update_does_not_undo_it() -> None:
     net.run(30 * SECOND)
     lost.remove(STREAM)
     net.run(5 * SECOND)
-    net.find_raft_groups(STREAM)[net.leader(STREAM)].raft.transfer(ServerId("n1"), net.now)
+    net.find_raft_groups(STREAM)[net.leader(STREAM)].raft.transfer_leadership(ServerId("n1"), net.now)
     net.run(5 * SECOND)
     lost.clear()
     net.run(30 * SECOND)

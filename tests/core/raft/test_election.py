@@ -146,10 +146,10 @@ def test_higher_term_deposes_a_leader_and_lower_term_is_ignored() -> None:
     net.elect("a")
     net.rafts[A].step(VoteReply(B, A, 5, granted=False, pre=False, empty=False), net.now)
     assert (net.rafts[A].role, net.rafts[A].term) == (Role.FOLLOWER, 5)
-    before = net.rafts[A].fingerprint()
+    before = net.rafts[A].fingerprint_server()
     net.rafts[A].step(VoteReply(B, A, 4, granted=True, pre=False, empty=False), net.now)
     net.rafts[A].step(AppendEntries(B, A, 4, 0, 0, 1, []), net.now)
-    assert net.rafts[A].fingerprint() == before
+    assert net.rafts[A].fingerprint_server() == before
 
 
 def test_a_candidate_follows_the_leader_of_its_term() -> None:
@@ -215,7 +215,7 @@ def test_leadership_transfer_needs_no_election_timeout() -> None:
     net = Net()
     net.elect("a")
     before = net.now
-    assert net.rafts[A].transfer(C, net.now)
+    assert net.rafts[A].transfer_leadership(C, net.now)
     assert net.propose("a", b"too late") == 0
     net.take(A)
     net.settle()
@@ -229,7 +229,7 @@ def test_a_transfer_waits_until_its_target_has_everything() -> None:
     net.elect("a")
     net.propose("a", b"new")
     appends, net.wire = net.wire, []
-    assert net.rafts[A].transfer(C, net.now)
+    assert net.rafts[A].transfer_leadership(C, net.now)
     net.take(A)
     assert not any(isinstance(message, TimeoutNow) for message in net.wire)
     net.wire += appends
@@ -241,7 +241,7 @@ def test_leader_accepts_proposals_again_after_a_transfer_times_out() -> None:
     """When the successor does not answer, the leader takes proposals again after the timeout."""
     net = Net()
     net.elect("a")
-    net.rafts[A].transfer(C, net.now)
+    net.rafts[A].transfer_leadership(C, net.now)
     net.take(A)
     net.wire = []
     net.run(2 * SECOND, down="c")
@@ -253,7 +253,7 @@ def test_failed_transfer_blocks_proposals_until_earlier_ones_apply() -> None:
     net = Net()
     net.elect("a")
     net.propose("a", b"before")
-    net.rafts[A].transfer(C, net.now)
+    net.rafts[A].transfer_leadership(C, net.now)
     net.run(2 * SECOND, down="bc")
     assert net.rafts[A].role is Role.LEADER
     assert not net.rafts[A].state.transfer_to
@@ -268,8 +268,8 @@ def test_transfer_by_a_follower_or_to_a_non_member_is_refused() -> None:
     """A follower cannot transfer leadership, and a leader cannot transfer it to a non-member."""
     net = Net()
     net.elect("a")
-    assert not net.rafts[B].transfer(C, net.now)
-    assert not net.rafts[A].transfer(ServerId("x"), net.now)
+    assert not net.rafts[B].transfer_leadership(C, net.now)
+    assert not net.rafts[A].transfer_leadership(ServerId("x"), net.now)
 
 
 def test_guard_empty_votes_requires_all_empty_logs_to_vote() -> None:
@@ -300,11 +300,11 @@ def test_early_vote_request_is_granted_once_the_leader_is_known_lost(first: str)
     net.fire("a")
     net.settle()
     candidate, other = (net.rafts[server] for server in ((B, C) if first == "b" else (C, B)))
-    candidate.lose(A, net.now)
+    candidate.handle_lost_connection(A, net.now)
     net.fire(first)
     net.settle(down="a")
     assert other.leader == A
-    other.lose(A, net.now)
+    other.handle_lost_connection(A, net.now)
     net.take(other.me)
     net.settle(down="a")
     assert candidate.role is Role.LEADER
@@ -479,7 +479,7 @@ def test_two_followers_that_campaign_at_once_elect_one_of_them() -> None:
     former = net.leader()
     first, second = (raft for raft in net.rafts.values() if raft is not former)
     for raft in (first, second):
-        raft.lose(former.me, net.now)
+        raft.handle_lost_connection(former.me, net.now)
         net.fire(raft.me)
     net.settle(down=former.me)
     assert (first.role, second.role, second.leader) == (Role.LEADER, Role.FOLLOWER, first.me)

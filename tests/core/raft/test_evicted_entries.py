@@ -80,7 +80,7 @@ def test_leader_with_an_unreadable_log_sends_a_snapshot_instead() -> None:
     net.fire("a")
     net.settle()
     assert leader.state.snapshot_wanted
-    leader.offer(b"everything")
+    leader.offer_snapshot(b"everything")
     net.run(5 * SECOND)
     assert net.rafts[C].commit == leader.commit
     assert not leader.state.snapshot_wanted
@@ -96,11 +96,11 @@ def test_follower_can_request_a_snapshot_without_losing_its_log() -> None:
         net.settle()
     net.run(2 * SECOND)
     before = net.rafts[B].last_index, net.rafts[B].term
-    net.rafts[B].renew(net.now)
+    net.rafts[B].request_snapshot(net.now)
     net.take(B)
     net.settle()
     assert leader.state.snapshot_wanted
-    leader.offer(b"0123456789")
+    leader.offer_snapshot(b"0123456789")
     leader.propose(b"meanwhile")
     net.take(A)
     assert InstallSnapshot in kinds(net.wire)

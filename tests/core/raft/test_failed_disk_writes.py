@@ -43,15 +43,21 @@ class NetWithFullDisk(Net):
 
 def is_dead(raft: Raft, now: int) -> bool:
     """Return whether a server neither sends messages nor reacts to them."""
-    before = raft.fingerprint()
+    before = raft.fingerprint_server()
     raft.step(RequestVote(C, raft.me, 99, 99, 99, pre=False, transfer=False), now)
     raft.step(AppendEntries(C, raft.me, 99, 0, 0, 0, []), now)
     raft.advance(now + 60 * SECOND)
     raft.synced(10_000, now)
-    said = raft.propose(b"no"), raft.change_peers((A,)), raft.transfer(B, now), raft.next_deadline(), raft.lags()
+    said = (
+        raft.propose(b"no"),
+        raft.change_peers((A,)),
+        raft.transfer_leadership(B, now),
+        raft.next_deadline(),
+        raft.has_unapplied_entries(),
+    )
     ready = raft.ready()
     silent = (ready.messages, ready.sync, ready.committed, ready.snapshot) == ([], 0, [], None)
-    return said == (0, 0, False, None, False) and silent and raft.fingerprint() == before
+    return said == (0, 0, False, None, False) and silent and raft.fingerprint_server() == before
 
 
 @pytest.mark.parametrize("victim", [A, B])
@@ -71,7 +77,7 @@ def test_server_halts_on_a_failed_disk_write_and_group_continues(left: int, vict
         net.propose(leaders[-1], b"%d" % number)
         net.settle()
         if number == 4 and leaders[-1] != C:
-            net.rafts[leaders[-1]].transfer(C, net.now)
+            net.rafts[leaders[-1]].transfer_leadership(C, net.now)
             net.take(leaders[-1])
             net.settle()
     net.run(5 * SECOND)
@@ -91,9 +97,9 @@ def test_losing_a_peer_other_than_the_leader_changes_nothing() -> None:
     net.run(SECOND)
     for me, lost in ((B, C), (C, B), (A, B), (A, A)):
         raft = net.rafts[me]
-        before = raft.fingerprint(), raft.next_deadline()
-        raft.lose(lost, net.now)
-        assert (raft.fingerprint(), raft.next_deadline()) == before
+        before = raft.fingerprint_server(), raft.next_deadline()
+        raft.handle_lost_connection(lost, net.now)
+        assert (raft.fingerprint_server(), raft.next_deadline()) == before
 
 
 def test_leader_resumes_only_after_the_transfer_timeout() -> None:
@@ -102,7 +108,7 @@ def test_leader_resumes_only_after_the_transfer_timeout() -> None:
     raft = net.elect("a")
     net.settle()
     index = net.propose("a", b"not everywhere yet")
-    assert raft.transfer(B, net.now)
+    assert raft.transfer_leadership(B, net.now)
     end = net.now + raft.state.config.transfer_timeout
     while net.now < end:
         assert not raft.leads()

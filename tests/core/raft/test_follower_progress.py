@@ -27,10 +27,10 @@ def test_follower_catches_up_after_replacing_its_state_by_a_snapshot() -> None:
     leader = net.elect("a")
     net.propose("a", b"before")
     net.run(2 * SECOND)
-    net.rafts[B].renew(net.now)
+    net.rafts[B].request_snapshot(net.now)
     net.take(B)
     settle(net)
-    leader.offer(b"0123456789" * 5)
+    leader.offer_snapshot(b"0123456789" * 5)
     net.take(A)
     in_flight, net.wire = net.wire, []
     for number in range(40):
@@ -74,11 +74,11 @@ def test_sync_count_does_not_affect_the_state_fingerprint() -> None:
     net.elect("a")
     net.run(2 * SECOND)
     for raft in net.rafts.values():
-        before = raft.fingerprint()
+        before = raft.fingerprint_server()
         for _ in range(3):
             raft.synced(raft.state.outbox.ticket(), net.now)
             raft.ready()
-        assert raft.fingerprint() == before
+        assert raft.fingerprint_server() == before
 
 
 def test_followers_stagger_their_elections_when_the_leader_is_lost() -> None:
@@ -88,7 +88,7 @@ def test_followers_stagger_their_elections_when_the_leader_is_lost() -> None:
     net.run(2 * SECOND)
     others = [raft for name, raft in net.rafts.items() if name != A]
     for raft in others:
-        raft.lose(A, net.now)
+        raft.handle_lost_connection(A, net.now)
     deadlines = [(raft.next_deadline() or 0) - net.now for raft in others]
     assert deadlines[0] == 0
     assert deadlines == sorted({*deadlines})
@@ -115,9 +115,9 @@ def test_repeated_await_leader_changes_nothing() -> None:
     raft.await_leader(raft.term)
     net.take(B)
     assert raft.fenced
-    before = raft.fingerprint()
+    before = raft.fingerprint_server()
     raft.await_leader(raft.term)
-    assert raft.fingerprint() == before
+    assert raft.fingerprint_server() == before
 
 
 def test_server_awaiting_a_term_refuses_entries_from_older_leaders() -> None:
@@ -179,10 +179,10 @@ def test_entries_after_a_replacement_snapshot_survive_a_restart() -> None:
         if message.target == B:
             net.rafts[B].step(message, net.now)
     net.wire = []  # so that nothing commits
-    net.rafts[B].renew(net.now)
+    net.rafts[B].request_snapshot(net.now)
     net.take(B)
     while net.rafts[B].state.snapshot is None:
-        leader.offer(b"state")
+        leader.offer_snapshot(b"state")
         net.take(A)
         net.deliver(net.wire.pop(0))
     raft = net.crash(B, keep=True)
@@ -203,10 +203,10 @@ def test_replacement_snapshot_advances_the_commit_index() -> None:
     settle(net)
     raft = net.rafts[B]
     assert raft.commit < leader.commit == raft.last_index
-    raft.renew(net.now)
+    raft.request_snapshot(net.now)
     net.take(B)
     while raft.state.snapshot is None:
-        leader.offer(b"state")
+        leader.offer_snapshot(b"state")
         net.take(A)
         settle(net)
     assert (raft.commit, raft.state.applied) == (leader.commit, leader.commit)

@@ -171,7 +171,7 @@ def test_first_member_of_a_bootstrapped_group_campaigns_at_once() -> None:
     net = Unfounded()
     net.now = SECOND
     for name, peers in {A: (C, A, B), B: (B, C, A), C: (A, B, C)}.items():
-        assert net.rafts[name].found(peers, net.now)
+        assert net.rafts[name].bootstrap_group(peers, net.now)
     assert members(net) == {(A, B, C)}
     assert [net.rafts[name].next_deadline() == net.now for name in (A, B, C)] == [True, False, False]
     net.fire("a")
@@ -184,11 +184,11 @@ def test_running_group_cannot_be_bootstrapped_again(peers: Peers) -> None:
     """Another bootstrap changes no members, leader or deadlines, whatever it lists and even after a restart."""
     net = Unfounded()
     for raft in net.rafts.values():
-        raft.found((A, B, C), net.now)
+        raft.bootstrap_group((A, B, C), net.now)
     for began in range(3):
-        before = [(raft.fingerprint(), raft.next_deadline()) for raft in net.rafts.values()]
-        assert not any(raft.found(peers, net.now) for raft in net.rafts.values())
-        assert [(raft.fingerprint(), raft.next_deadline()) for raft in net.rafts.values()] == before
+        before = [(raft.fingerprint_server(), raft.next_deadline()) for raft in net.rafts.values()]
+        assert not any(raft.bootstrap_group(peers, net.now) for raft in net.rafts.values())
+        assert [(raft.fingerprint_server(), raft.next_deadline()) for raft in net.rafts.values()] == before
         if began == 0:
             net.elect("a")
         else:
@@ -201,7 +201,7 @@ def test_server_with_log_entries_cannot_bootstrap_a_group() -> None:
     entries = [Entry(1, 1, EntryKind.NORMAL, b"one")]
     recovered = Recovered(HardState(1), None, entries, fresh=False)
     raft = Raft.start(RaftConfig(B, ()), NullStore(), recovered, Rng(1), 0)
-    assert not raft.found((A, B), 0)
+    assert not raft.bootstrap_group((A, B), 0)
     assert raft.peers == ()
 
 
@@ -209,5 +209,5 @@ def test_halted_server_cannot_bootstrap_a_group() -> None:
     """A halted server takes part in nothing."""
     raft = Unfounded().rafts[A]
     raft.halt(DiskError("gone"))
-    assert not raft.found((A, B), 0)
+    assert not raft.bootstrap_group((A, B), 0)
     assert raft.peers == ()

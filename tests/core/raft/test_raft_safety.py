@@ -154,7 +154,7 @@ def test_the_same_seed_gives_the_same_run() -> None:
     one, two = (long_run(7, size=3, steps=800) for _ in range(2))
     assert one.net.wire == two.net.wire
     for name in one.net.names:
-        assert one.net.rafts[name].fingerprint() == two.net.rafts[name].fingerprint()
+        assert one.net.rafts[name].fingerprint_server() == two.net.rafts[name].fingerprint_server()
         assert one.net.rafts[name].next_deadline() == two.net.rafts[name].next_deadline()
 
 

@@ -153,7 +153,7 @@ def test_committed_entries_are_returned_in_batches_of_ready_bytes() -> None:
     raft.synced(raft.ready().sync, 0)
     raft.step(AppendEntries(A, B, 1, 5, 1, 5, []), 0)
     parts: list[list[int]] = []
-    while raft.lags():
+    while raft.has_unapplied_entries():
         parts.append([entry.index for entry in raft.ready().committed])
     assert parts == [[1, 2], [3], [4], [5]]
 

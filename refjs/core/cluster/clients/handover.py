@@ -230,7 +230,7 @@ class Handovers:
             self._transfer_leadership(group, successor)
 
     def _transfer_leadership(self, group: Group, successor: ServerId) -> None:
-        group.raft.transfer(successor, self._logs.now)
+        group.raft.transfer_leadership(successor, self._logs.now)
         group.schedule_processing()
 
     def _adopt_sessions(self, group: Group) -> bool:

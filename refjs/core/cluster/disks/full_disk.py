@@ -107,7 +107,7 @@ def _hand_over_to_server_with_room(group: Group, roster: Roster, now: Nanos) -> 
     # Without a quorum that has room, the next leader would accept publishes that cannot commit.
     if 2 * len(roomy) > len(group.raft.peers):
         matches = [progress[peer].match for peer in roomy]
-        group.raft.transfer(roomy[matches.index(max(matches))], now)
+        group.raft.transfer_leadership(roomy[matches.index(max(matches))], now)
 
 
 def _has_room(roster: Roster, server: ServerId, now: Nanos) -> bool:

@@ -40,7 +40,7 @@ def announce_snapshot(logs: ClusterLogs, group: Group, host: StreamHost) -> None
     """Announce a snapshot. It is taken only when a follower asks for it, because the follower may be down."""
     if group.work.wants_source:
         _create_snapshot_source(logs, group, host)
-    group.raft.offer(IN_PARTS)
+    group.raft.offer_snapshot(IN_PARTS)
     group.work.has_announced = True
     group.schedule_processing()
 
@@ -58,7 +58,7 @@ def record_part_request(logs: ClusterLogs, group: Group, host: StreamHost, note:
     """Record which part of a snapshot a follower needs next. ``send_snapshot_parts`` answers the request."""
     raft, work = group.raft, group.work
     term, index, held, seq, offset = Reader(note.body).u64s()
-    if term != raft.term or index not in raft.snapshots_in_flight() or group.state_health is ReplicaHealth.BROKEN:
+    if term != raft.term or index not in raft.list_snapshots_in_flight() or group.state_health is ReplicaHealth.BROKEN:
         return
     if index == raft.state.applied:
         _create_snapshot_source(logs, group, host)
@@ -113,7 +113,7 @@ def _encode_position(term: int, index: int, position: Position) -> bytes:
 
 def drop_unused_snapshots(group: Group, now: Nanos = 0) -> None:
     """Drop the leader's snapshots that are finished or idle at ``now``. Without ``now``, drop all of them."""
-    work, in_flight = group.work, group.raft.snapshots_in_flight()
+    work, in_flight = group.work, group.raft.list_snapshots_in_flight()
     for index, (_, read_at) in list(work.sources.items()):
         if not now or index not in in_flight or now - read_at > _IDLE_MAX:
             del work.sources[index]
@@ -146,10 +146,10 @@ def start_or_retry_download(logs: ClusterLogs, group: Group, host: StreamHost) -
         raft.step(offer, logs.now)
         group.schedule_processing()
         return
-    if work.download is None and not raft.lags():
+    if work.download is None and not raft.has_unapplied_entries():
         # After a restart, the log may have committed entries that are not applied yet. They need not be fetched again.
         group.learn_commit_from_journal()
-    if raft.lags():
+    if raft.has_unapplied_entries():
         work.is_due = True
         return
     if work.download is not None and work.download.index > offer.snapshot.index:

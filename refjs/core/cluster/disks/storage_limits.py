@@ -92,7 +92,7 @@ class StorageLimits:
             group.lacks_space = False
         elif isinstance(message, RequestVote) and group.lacks_space and group.raft.leader:
             # This follower does not help its leader to commit, so it must not shield the leader from an election.
-            group.raft.lose(group.raft.leader, self._logs.now)
+            group.raft.handle_lost_connection(group.raft.leader, self._logs.now)
         return received
 
     def should_accept_replica_note(self, note: ReplicaNote) -> bool:
@@ -238,7 +238,7 @@ class StorageLimits:
             # If nothing more is committed, a snapshot is useless, and its transfer would prevent an election.
             is_behind = group is not None and group.lacks_space and backlog.commit > group.raft.commit
             if group is not None and is_behind and self.quota.disk.is_low and is_worth_asking:
-                group.raft.renew(self._logs.now)
+                group.raft.request_snapshot(self._logs.now)
                 group.schedule_processing()
         else:
             backlog.fits, backlog.fits_disk = self._has_room(backlog.storage, 0), not self.quota.disk.is_full

@@ -189,7 +189,7 @@ class Group:
         """Require the other voter for a quorum again, if it has been given up."""
         if self.is_alone:
             self.is_alone = False
-            self.raft.give_up(())
+            self.raft.record_removed_voters(())
 
     def schedule_processing(self) -> None:
         """Schedule the group for processing, because it may have something to send, fsync or apply."""
@@ -363,7 +363,7 @@ class Group:
         ]
         chosen = successors or members
         if chosen:
-            raft.transfer(max(chosen, key=lambda peer: others[peer].match), now)
+            raft.transfer_leadership(max(chosen, key=lambda peer: others[peer].match), now)
             self.schedule_processing()
 
     def last_leader_contact_time(self) -> Nanos:

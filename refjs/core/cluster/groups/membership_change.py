@@ -132,7 +132,7 @@ def _transfer_leadership(raft: Raft, wanted: Peers, now: Nanos, hand_over: HandO
     turn = now // raft.state.config.transfer_timeout
     successor = successors[turn % len(successors)]
     if hand_over is None:
-        raft.transfer(successor, now)
+        raft.transfer_leadership(successor, now)
     else:
         hand_over(successor)
     return MembershipProgress(Stage.TRANSFER, f"transferring leadership to {successor}")

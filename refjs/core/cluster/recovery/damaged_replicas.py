@@ -21,7 +21,7 @@ def recover_damaged_replicas(logs: ClusterLogs) -> Steps[None]:
     for group in walk_values(logs.groups):
         if group.health is ReplicaHealth.BROKEN:
             if not group.raft.leads():
-                group.raft.renew(logs.now)
+                group.raft.request_snapshot(logs.now)
                 group.schedule_processing()
             elif not ask_if_peers_broken(logs, group):
                 group.transfer_leadership(logs.now)
@@ -49,6 +49,6 @@ def hand_over_if_jetstream_disabled(logs: ClusterLogs, jetstream: JetStream, ros
                 # Choose a different successor on each attempt, because a damaged successor may transfer leadership
                 # back.
                 turn = group.raft.term // 2
-                group.raft.transfer(successors[turn % len(successors)], now)
+                group.raft.transfer_leadership(successors[turn % len(successors)], now)
                 group.schedule_processing()
         yield 1

@@ -117,7 +117,7 @@ class MembershipManager:
             text = f"JetStream cluster server {gone} was removed; it can rejoin in {format_duration(ABSENCE)}"
             self._logs.log(Level.INFO, text)
             for group in self._logs.groups.values():  # messages from the removed server are ignored from now on
-                group.raft.lose(gone, now)
+                group.raft.handle_lost_connection(gone, now)
                 group.schedule_processing()
         self._members = members
 

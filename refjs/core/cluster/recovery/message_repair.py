@@ -193,7 +193,7 @@ def _hand_over_or_salvage(
     if not group.raft.leads() or not term == asked_in == group.raft.term:
         return
     if not is_broken:
-        group.raft.transfer(peer, logs.now)
+        group.raft.transfer_leadership(peer, logs.now)
         group.schedule_processing()
         return
     broken.add(peer)

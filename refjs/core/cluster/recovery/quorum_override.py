@@ -57,7 +57,7 @@ class QuorumOverride:
                 self._give_up_removed_servers(group, meta.raft.members.everybody(), jetstream)
             else:
                 group.is_alone = False
-                group.raft.give_up(())
+                group.raft.record_removed_voters(())
             yield 1
 
     def _give_up_removed_servers(self, group: Group, members: tuple[ServerId, ...], jetstream: JetStream) -> None:
@@ -65,7 +65,7 @@ class QuorumOverride:
         is_stuck = group.is_leaderless() or any(peer not in members for peer in group.raft.peers)
         group.is_alone = (group.is_alone or is_stuck) and _can_continue_as_sole_voter(group, jetstream)
         known: set[str] = {*(() if group.is_alone else members), *group.wanted}
-        group.raft.give_up(tuple([peer for peer in group.raft.peers if peer not in known]))
+        group.raft.record_removed_voters(tuple([peer for peer in group.raft.peers if peer not in known]))
         if group.is_leaderless() or group.is_alone:
             self._lower_quorum_to_remaining(group, known, self._logs.now)
 

@@ -95,7 +95,7 @@ def test_stream_with_inaccessible_files_can_be_deleted(replicas: int, *, leads: 
     net, client, hidden = filled(replicas)
     successor = hidden if leads else next(name for name in net.names if name != hidden)
     if net.leader() != successor:
-        net.find_raft_groups(META)[net.leader()].raft.transfer(ServerId(successor), net.now)
+        net.find_raft_groups(META)[net.leader()].raft.transfer_leadership(ServerId(successor), net.now)
         net.run(2 * SECOND)
     assert net.leader() == successor
     assert client.api("STREAM.DELETE.S")["success"]
