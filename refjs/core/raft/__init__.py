@@ -12,4 +12,5 @@ and "the thesis" is Ongaro's dissertation.
 - ``outbox`` holds each message back until the state that the message depends on is durable.
 - ``durable_state`` stores the persistent state through the ``Disk`` interface.
 - ``node.Raft`` is the entry point, and ``cluster.groups.group.GroupLog`` adapts it to the ``Log`` interface.
+- ``recovery`` returns a server to its group after data loss.
 """

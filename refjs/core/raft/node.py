@@ -13,7 +13,7 @@ A disk error halts the server. A halted server stops sending and processing mess
 from typing import assert_never, final
 
 from refjs.core.raft.config import RaftConfig
-from refjs.core.raft.durable_state import NOBODY, UNTIL_CAUGHT_UP, HardState, Recovered, Store
+from refjs.core.raft.durable_state import NOBODY, Recovered, Store
 from refjs.core.raft.election import (
     campaign,
     count_own_vote,
@@ -78,7 +78,7 @@ class Raft:
         try:
             _init_store_and_fence_if_damaged(raft.state, recovered)
         except DiskError as error:
-            raft._halt_on_disk_error(error)
+            halt_on_disk_error(raft, error)
         return raft
 
     @property
@@ -144,7 +144,7 @@ class Raft:
         try:
             _dispatch_message(self.state, message)
         except DiskError as error:
-            self._halt_on_disk_error(error)
+            halt_on_disk_error(self, error)
 
     def advance(self, now: Nanos) -> None:
         """Run the election, heartbeat and other timers that are due at ``now``."""
@@ -158,7 +158,7 @@ class Raft:
             elif now >= state.election_at and may_campaign(state):
                 campaign(state)
         except DiskError as error:
-            self._halt_on_disk_error(error)
+            halt_on_disk_error(self, error)
 
     def next_deadline(self) -> Nanos | None:
         """Return the time at which ``advance`` must next be called, or None if no timer is running."""
@@ -185,7 +185,7 @@ class Raft:
         try:
             return append_log_entry(self.state, EntryKind.NORMAL, data)
         except DiskError as error:
-            self._halt_on_disk_error(error)
+            halt_on_disk_error(self, error)
             return 0
 
     def change_peers(self, peers: Peers, learners: Peers = ()) -> int:
@@ -203,7 +203,7 @@ class Raft:
         try:
             return append_log_entry(state, EntryKind.PEERS, encode_members(members))
         except DiskError as error:
-            self._halt_on_disk_error(error)
+            halt_on_disk_error(self, error)
             return 0
 
     def transfer_leadership(self, target: ServerId, now: Nanos) -> bool:
@@ -293,87 +293,6 @@ class Raft:
         order = sorted({*self.peers, peer, self.me})
         return (order.index(self.me) - order.index(peer) - 1) % len(order)
 
-    def request_snapshot(self, now: Nanos) -> None:
-        """Request a snapshot from the leader because the local state machine has lost data.
-
-        Call this method repeatedly until the snapshot arrives. Losing state machine data does not affect the server's
-        Raft log or its right to vote.
-        """
-        state = self.state
-        state.now, state.renewing = now, True
-        if state.leader and state.role is Role.FOLLOWER and not self.halted:
-            state.send(SnapshotHeld(self.me, state.leader, state.term, 0, 0))
-
-    def recover_as_sole_member(self, data: bytes, now: Nanos, salvaged: Snapshot | None = None) -> None:
-        """Discard the damaged part of the log and restart the group with this server as its only member.
-
-        If ``data`` is not empty, it becomes the first new entry. If the whole log was lost, the snapshot ``salvaged``
-        replaces the log. The caller must be certain that the group has no other members, because the membership in a
-        damaged log may be out of date.
-        """
-        state = self.state
-        state.now = now
-        try:
-            if salvaged is not None:
-                state.restore(salvaged)
-            assert state.fenced and state.members.now == Members((self.me,)), "not a fenced sole member"  # noqa: PT018
-            state.store.truncate_from(state.memory_log.last_index + 1)
-            state.set_hard_state(HardState(state.term + 1, self.me, state.hard_state.fence))
-            if data:
-                state.write(Entry(state.memory_log.last_index + 1, state.term, EntryKind.NORMAL, data))
-        except DiskError as error:
-            self._halt_on_disk_error(error)
-        state.election_at = now
-        self.resume_voting(state.memory_log.end, now)
-
-    def extend_log(self, snapshot: Snapshot | None, entries: list[Entry]) -> None:
-        """Append ``entries``, which this fenced server had stored before its log was damaged.
-
-        If some committed entries are lost on every server, ``snapshot`` takes their place and replaces the log.
-        """
-        state = self.state
-        assert state.fenced, "only a damaged log can be extended without a leader"
-        term = max([state.term, 0 if snapshot is None else snapshot.term, *[entry.term for entry in entries]])
-        try:
-            if term > state.term:
-                state.set_hard_state(HardState(term, NOBODY, state.hard_state.fence))
-            if snapshot is not None:
-                state.restore(snapshot)
-            for entry in entries:
-                state.write(entry)
-        except DiskError as error:
-            self._halt_on_disk_error(error)
-
-    def resume_voting(self, end: tuple[int, int], now: Nanos) -> None:
-        """Let this fenced server vote for candidates whose logs reach the term and index ``end``.
-
-        The caller must know that a log which reaches ``end`` has every committed entry. If this server's own log
-        reaches ``end``, the server is no longer fenced once that log is durable.
-        """
-        state = self.state
-        if self.halted or not state.fenced:
-            return
-        state.now, state.catch_up_target = now, end
-        try:
-            regain_vote(state)
-        except DiskError as error:
-            self._halt_on_disk_error(error)
-
-    def await_leader(self, term: int) -> None:
-        """Withhold this server's vote until a leader of ``term`` or a later term has sent its commit index.
-
-        Call this method when the server joins an existing group. A joining server must not vote immediately, because it
-        may be a former member that has lost its state.
-        """
-        state = self.state
-        if state.fenced and state.term >= term:
-            return
-        vote = state.hard_state.vote if state.term >= term else NOBODY
-        try:
-            state.set_hard_state(HardState(max(state.term, term), vote, UNTIL_CAUGHT_UP))
-        except DiskError as error:
-            self._halt_on_disk_error(error)
-
     def campaign_now(self, now: Nanos) -> None:
         """Schedule an election at ``now``, because this server was chosen as the first leader of a new group."""
         self.state.election_at = now
@@ -381,26 +300,6 @@ class Raft:
     def postpone_election(self, until: Nanos) -> None:
         """Start no election before ``until``, unless a message resets the election timer."""
         self.state.election_at = until
-
-    def lower_quorum(self, quorum: int, now: Nanos) -> None:
-        """Lower the quorum to ``quorum`` voters, because an operator has declared the other voters permanently lost.
-
-        A ``quorum`` of 0 restores the normal majority quorum. If the supposedly lost voters are still running and have
-        their own leader, lowering the quorum causes a split brain.
-        """
-        state = self.state
-        state.members.set_lowered_quorum(quorum)
-        state.now = now
-        if state.members.lowered and not state.leader:
-            state.election_at = now
-        advance_commit(state)
-
-    def record_removed_voters(self, voters: Peers) -> None:
-        """Record which ``voters`` an operator has permanently removed, replacing the previous list.
-
-        An election among servers with empty logs does not wait for votes from removed voters.
-        """
-        self.state.members.record_removed_voters(voters)
 
     def step_down(self, now: Nanos) -> None:
         """Step down as leader so that the group can elect a new leader."""
@@ -425,7 +324,7 @@ class Raft:
                 count_own_vote(state)
             advance_commit(state)
         except DiskError as error:
-            self._halt_on_disk_error(error)
+            halt_on_disk_error(self, error)
 
     def offer_snapshot(self, data: bytes) -> None:
         """Provide ``data``, a full snapshot at the last applied index, for followers that need a snapshot."""
@@ -434,11 +333,6 @@ class Raft:
             state.applied, state.memory_log.term_at(state.applied), state.members.members_at_index(state.applied), data
         )
         state.snapshot_wanted = False
-
-    def learn_commit(self, index: int, term: int) -> None:
-        """Advance the commit index, because the application knows that the entry with this index and term committed."""
-        if self.state.memory_log.term_at(index) == term:
-            self.state.commit = max(self.state.commit, index)
 
     def list_snapshots_in_flight(self) -> list[int]:
         """Return the indexes of the snapshots that this leader is sending."""
@@ -470,7 +364,7 @@ class Raft:
                 snapshot, state.memory_log.slice(index + 1, state.memory_log.last_index), past_max
             )
         except DiskError as error:
-            self._halt_on_disk_error(error)
+            halt_on_disk_error(self, error)
             return
         state.snapshot, state.snapshot_wanted = state.store.kept(snapshot), False
         state.memory_log.compact(max(state.memory_log.base_index, _last_index_to_drop(state, index)))
@@ -501,7 +395,7 @@ class Raft:
                 state.store.flush()
                 replicate_to_all_followers(state)
             except DiskError as error:
-                self._halt_on_disk_error(error)
+                halt_on_disk_error(self, error)
         if self.halted:
             return Ready(state.outbox.pop_ready()[0], 0, [], None)
         messages, ticket = state.outbox.pop_ready()
@@ -533,21 +427,22 @@ class Raft:
     def halt(self, error: DiskError) -> None:
         """Halt this server because the disk has failed, even if this group has not seen a write error itself."""
         if not self.halted:
-            self._halt_on_disk_error(error)
+            halt_on_disk_error(self, error)
 
-    def _halt_on_disk_error(self, error: DiskError) -> None:
-        """Stop permanently, because the in-memory state may no longer match the disk.
 
-        A leader first sends TimeoutNow to the voter with the most up-to-date log.
-        """
-        self.halted = str(error) or "the disk failed"
-        state = self.state
-        state.outbox.clear()
-        successors = [peer for peer in state.progress if peer in state.members.peers]
-        if state.role is Role.LEADER and successors:
-            successor = max(successors, key=lambda peer: state.progress[peer].match)
-            state.outbox.send(TimeoutNow(self.me, successor, state.term), 0)
-        state.role, state.leader, state.progress = Role.FOLLOWER, NOBODY, {}
+def halt_on_disk_error(raft: Raft, error: DiskError) -> None:
+    """Stop permanently, because the in-memory state may no longer match the disk.
+
+    A leader first sends TimeoutNow to the voter with the most up-to-date log.
+    """
+    raft.halted = str(error) or "the disk failed"
+    state = raft.state
+    state.outbox.clear()
+    successors = [peer for peer in state.progress if peer in state.members.peers]
+    if state.role is Role.LEADER and successors:
+        successor = max(successors, key=lambda peer: state.progress[peer].match)
+        state.outbox.send(TimeoutNow(raft.me, successor, state.term), 0)
+    state.role, state.leader, state.progress = Role.FOLLOWER, NOBODY, {}
 
 
 def _init_store_and_fence_if_damaged(state: State, recovered: Recovered) -> None:

@@ -12,6 +12,7 @@ from refjs.core.raft.config import RaftConfig
 from refjs.core.raft.durable_state import HardState, NullStore, Recovered
 from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, InstallSnapshot, Members, Snapshot
 from refjs.core.raft.node import Raft
+from refjs.core.raft.recovery import extend_log, recover_as_sole_member, resume_voting
 from refjs.core.storage.disk import DiskError
 from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.rng import Rng
@@ -55,15 +56,15 @@ def fill_the_log(group: Group) -> None:
 
 def extend_the_log(group: Group) -> None:
     """Append an entry that another replica has supplied, and which ends the longest log."""
-    group.raft.extend_log(None, [Entry(2, 1, EntryKind.NORMAL, b"two")])
-    group.raft.resume_voting((1, 2), SECOND)
+    extend_log(group.raft, None, [Entry(2, 1, EntryKind.NORMAL, b"two")])
+    resume_voting(group.raft, (1, 2), SECOND)
     assert group.health is ReplicaHealth.FENCED, "the entry is not durable yet"
     sync(group)
 
 
 def go_on_alone(group: Group) -> None:
     """Continue as the sole member, giving up the lost data."""
-    group.raft.recover_as_sole_member(b"", SECOND)
+    recover_as_sole_member(group.raft, b"", SECOND)
 
 
 def bring_the_state(group: Group) -> None:

@@ -6,6 +6,7 @@ import pytest
 
 from refjs.core.raft.messages import AppendEntries, InstallSnapshot, Message
 from refjs.core.raft.progress import Mode
+from refjs.core.raft.recovery import request_snapshot
 from refjs.core.types.units import SECOND, ServerId
 from tests.support.raft_net import Net
 
@@ -96,7 +97,7 @@ def test_follower_can_request_a_snapshot_without_losing_its_log() -> None:
         net.settle()
     net.run(2 * SECOND)
     before = net.rafts[B].last_index, net.rafts[B].term
-    net.rafts[B].request_snapshot(net.now)
+    request_snapshot(net.rafts[B], net.now)
     net.take(B)
     net.settle()
     assert leader.state.snapshot_wanted

@@ -4,6 +4,7 @@ import pytest
 
 from refjs.core.raft.messages import AppendEntries, Members, RequestVote, Snapshot
 from refjs.core.raft.node import Raft
+from refjs.core.raft.recovery import recover_as_sole_member
 from refjs.core.raft.state import Role
 from refjs.core.storage.disk import Disk
 from refjs.core.storage.memory import MemoryDisk
@@ -137,7 +138,7 @@ def test_sole_member_recovers_the_readable_prefix_of_its_log(data: bytes) -> Non
     net.disks[A].replace("group/log", bytes(log))
     raft = net.crash(A, keep=True)
     assert raft.fenced
-    raft.recover_as_sole_member(data, net.now)
+    recover_as_sole_member(raft, data, net.now)
     net.take(A)
     net.run(SECOND)
     assert raft.leads()
@@ -156,7 +157,7 @@ def test_sole_member_recovers_from_a_snapshot_if_its_log_is_destroyed() -> None:
     net.propose("a", b"lost")
     net.disks[A].replace("group/log", b"?" * 50)
     raft = net.crash(A, keep=True)
-    raft.recover_as_sole_member(b"first", net.now, Snapshot(7, 1, Members((A,)), b"state"))
+    recover_as_sole_member(raft, b"first", net.now, Snapshot(7, 1, Members((A,)), b"state"))
     net.take(A)
     net.run(SECOND)
     assert (raft.leads(), net.data("a"), raft.last_index) == (True, [b"first"], 9)

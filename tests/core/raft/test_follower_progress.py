@@ -3,6 +3,7 @@
 import pytest
 
 from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, RequestVote, VoteReply
+from refjs.core.raft.recovery import await_leader, request_snapshot
 from refjs.core.raft.state import Role
 from refjs.core.types.units import SECOND, ServerId
 from tests.support.raft_net import Net
@@ -27,7 +28,7 @@ def test_follower_catches_up_after_replacing_its_state_by_a_snapshot() -> None:
     leader = net.elect("a")
     net.propose("a", b"before")
     net.run(2 * SECOND)
-    net.rafts[B].request_snapshot(net.now)
+    request_snapshot(net.rafts[B], net.now)
     net.take(B)
     settle(net)
     leader.offer_snapshot(b"0123456789" * 5)
@@ -112,11 +113,11 @@ def test_repeated_await_leader_changes_nothing() -> None:
     net.propose("a", b"x")
     net.run(SECOND)
     raft = net.rafts[B]
-    raft.await_leader(raft.term)
+    await_leader(raft, raft.term)
     net.take(B)
     assert raft.fenced
     before = raft.fingerprint_server()
-    raft.await_leader(raft.term)
+    await_leader(raft, raft.term)
     assert raft.fingerprint_server() == before
 
 
@@ -125,7 +126,7 @@ def test_server_awaiting_a_term_refuses_entries_from_older_leaders() -> None:
     net = Net()
     net.elect("a")
     raft = net.rafts[B]
-    raft.await_leader(raft.term + 4)
+    await_leader(raft, raft.term + 4)
     net.propose("a", b"x")
     net.settle()
     assert (raft.last_index, raft.fenced) == (1, True)
@@ -138,7 +139,7 @@ def test_server_awaiting_a_leader_does_not_vote_twice_in_a_term() -> None:
     net = Net()
     net.elect("a")
     raft = net.rafts[B]
-    raft.await_leader(raft.term)
+    await_leader(raft, raft.term)
     net.take(B)
     net.propose("a", b"x")
     net.run(2 * SECOND)
@@ -158,7 +159,7 @@ def test_server_stays_fenced_until_it_reaches_the_first_seen_commit(term: int) -
     net.run(SECOND)
     raft = net.rafts[B]
     for last in (1, 3):
-        raft.await_leader(term)
+        await_leader(raft, term)
         net.take(B)
         for index in (last + 1, last + 2):
             assert raft.fenced
@@ -179,7 +180,7 @@ def test_entries_after_a_replacement_snapshot_survive_a_restart() -> None:
         if message.target == B:
             net.rafts[B].step(message, net.now)
     net.wire = []  # so that nothing commits
-    net.rafts[B].request_snapshot(net.now)
+    request_snapshot(net.rafts[B], net.now)
     net.take(B)
     while net.rafts[B].state.snapshot is None:
         leader.offer_snapshot(b"state")
@@ -203,7 +204,7 @@ def test_replacement_snapshot_advances_the_commit_index() -> None:
     settle(net)
     raft = net.rafts[B]
     assert raft.commit < leader.commit == raft.last_index
-    raft.request_snapshot(net.now)
+    request_snapshot(raft, net.now)
     net.take(B)
     while raft.state.snapshot is None:
         leader.offer_snapshot(b"state")

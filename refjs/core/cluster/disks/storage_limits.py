@@ -25,6 +25,7 @@ from refjs.core.jetstream.api.jetstream import JetStream
 from refjs.core.jetstream.disk_space import log_full_disk
 from refjs.core.jetstream.streams.admission import log_server_limit_exceeded
 from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, InstallSnapshot, RequestVote
+from refjs.core.raft.recovery import request_snapshot
 from refjs.core.raft.state import Role
 from refjs.core.replica.entries import GroupCodec
 from refjs.core.replica.locations import has_messages
@@ -238,7 +239,7 @@ class StorageLimits:
             # If nothing more is committed, a snapshot is useless, and its transfer would prevent an election.
             is_behind = group is not None and group.lacks_space and backlog.commit > group.raft.commit
             if group is not None and is_behind and self.quota.disk.is_low and is_worth_asking:
-                group.raft.request_snapshot(self._logs.now)
+                request_snapshot(group.raft, self._logs.now)
                 group.schedule_processing()
         else:
             backlog.fits, backlog.fits_disk = self._has_room(backlog.storage, 0), not self.quota.disk.is_full

@@ -19,6 +19,7 @@ from refjs.core.engine.timers import FAR, Timer
 from refjs.core.raft.durable_state import NO_PAST, NOBODY
 from refjs.core.raft.messages import AppendAccepted, Entry, EntryKind, Message, Peers, Snapshot
 from refjs.core.raft.node import Raft
+from refjs.core.raft.recovery import learn_commit, record_removed_voters
 from refjs.core.replica.entries import GroupEntry
 from refjs.core.replica.locations import has_messages
 from refjs.core.replica.replica import Replica
@@ -189,7 +190,7 @@ class Group:
         """Require the other voter for a quorum again, if it has been given up."""
         if self.is_alone:
             self.is_alone = False
-            self.raft.record_removed_voters(())
+            record_removed_voters(self.raft, ())
 
     def schedule_processing(self) -> None:
         """Schedule the group for processing, because it may have something to send, fsync or apply."""
@@ -278,7 +279,7 @@ class Group:
             return
         # Damage can have shortened the log, and the journal omits the empty entry with which each term begins.
         if index := max([each for each in facts if each <= self.raft.last_index], default=0):
-            self.raft.learn_commit(index, facts[index].term)
+            learn_commit(self.raft, index, facts[index].term)
 
     def snapshot_index(self) -> int:
         """Return the index of the last entry that the snapshot covers, or 0 if there is no snapshot."""

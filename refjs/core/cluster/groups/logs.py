@@ -32,6 +32,7 @@ from refjs.core.raft.config import RaftConfig
 from refjs.core.raft.durable_state import DiskStore
 from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, InstallSnapshot, Message
 from refjs.core.raft.node import Raft
+from refjs.core.raft.recovery import await_leader
 from refjs.core.replica.damaged_state import drop_lost_references
 from refjs.core.replica.entries import Adopt, GroupCodec, GroupEntry
 from refjs.core.replica.metadata_entries import AssignStream, MetadataCodec, MetaEntry
@@ -228,7 +229,7 @@ class ClusterLogs(Logs):
         if (
             not is_initial_member and raft.last_index == 0
         ):  # Check the log rather than the files, because a crash may have left partly created files.
-            raft.await_leader(assignment.term)
+            await_leader(raft, assignment.term)
         is_first = (
             is_initial_member and self._choose_first_election_candidate(assignment, is_new=is_new) == self._options.me
         )

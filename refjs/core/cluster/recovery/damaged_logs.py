@@ -20,6 +20,7 @@ from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.raft.durable_state import UNTIL_CAUGHT_UP, Survivors
 from refjs.core.raft.encoding import decode_entry, decode_members, encode_entry
 from refjs.core.raft.messages import Entry, EntryKind, Members, Snapshot
+from refjs.core.raft.recovery import extend_log, resume_voting
 from refjs.core.replica.damaged_state import format_ranges
 from refjs.core.replica.entries import GroupCodec, PublishBatch, Publishes
 from refjs.core.replica.sequence_journal import Applied
@@ -128,7 +129,7 @@ def receive_log_report(logs: ClusterLogs, group: Group, host: StreamHost, note: 
         asked: [each for each in work.new_entries if each.index == asked] for asked in work.asked_entries
     }
     if best.server != raft.me:
-        raft.resume_voting(best.end, logs.now)
+        resume_voting(raft, best.end, logs.now)
     elif len(work.asked_entries) == _ASKED_MAX:
         request_log_reports(logs, group, host)
     else:
@@ -167,8 +168,8 @@ def _extend_log_from_reports(logs: ClusterLogs, group: Group, host: StreamHost, 
             group, Level.WARN, "the damaged log was repaired with the entries of the other replicas"
         )
     tail = [entries[index] for index in sorted(entries) if snapshot is None or index > snapshot.index]
-    raft.extend_log(snapshot, tail)
-    raft.resume_voting(end, logs.now)
+    extend_log(raft, snapshot, tail)
+    resume_voting(raft, end, logs.now)
     if snapshot is not None and not raft.halted:
         group.stream_body_store.finish_index_snapshot()
 

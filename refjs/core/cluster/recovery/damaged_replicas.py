@@ -10,6 +10,7 @@ from refjs.core.cluster.recovery.message_repair import ask_if_peers_broken
 from refjs.core.cluster.routes.roster import Roster
 from refjs.core.engine.jobs import walk_values
 from refjs.core.jetstream.api.jetstream import JetStream
+from refjs.core.raft.recovery import request_snapshot
 from refjs.core.types.steps import Steps
 
 
@@ -21,7 +22,7 @@ def recover_damaged_replicas(logs: ClusterLogs) -> Steps[None]:
     for group in walk_values(logs.groups):
         if group.health is ReplicaHealth.BROKEN:
             if not group.raft.leads():
-                group.raft.request_snapshot(logs.now)
+                request_snapshot(group.raft, logs.now)
                 group.schedule_processing()
             elif not ask_if_peers_broken(logs, group):
                 group.transfer_leadership(logs.now)

@@ -16,6 +16,7 @@ from refjs.core.cluster.groups.replica_health import ReplicaHealth
 from refjs.core.engine.engine import Engine
 from refjs.core.engine.jobs import walk_values
 from refjs.core.jetstream.api.jetstream import JetStream
+from refjs.core.raft.recovery import lower_quorum, record_removed_voters
 from refjs.core.types.log_line import Level
 from refjs.core.types.steps import Steps
 from refjs.core.types.units import MINUTE, Nanos, ServerId
@@ -26,7 +27,7 @@ RESCUE: Final[Nanos] = 5 * MINUTE
 def begin_quorum_override(meta: Group, quorum: int, now: Nanos) -> None:
     """Temporarily lower the meta group's quorum to ``quorum`` servers, and start an election immediately."""
     meta.rescued_until = now + RESCUE
-    meta.raft.lower_quorum(quorum, now)
+    lower_quorum(meta.raft, quorum, now)
     meta.schedule_processing()
 
 
@@ -46,7 +47,7 @@ class QuorumOverride:
         meta, now = self._logs.groups[META], self._logs.now
         if meta.rescued_until and (now >= meta.rescued_until or not meta.raft.state.members.lowered):
             meta.rescued_until = 0
-            meta.raft.lower_quorum(0, now)
+            lower_quorum(meta.raft, 0, now)
             meta.schedule_processing()
             quorum = meta.raft.state.members.quorum
             self._engine.log(Level.WARN, f"JetStream metadata: unsafe quorum rescue stopped, quorum is {quorum}")
@@ -57,7 +58,7 @@ class QuorumOverride:
                 self._give_up_removed_servers(group, meta.raft.members.everybody(), jetstream)
             else:
                 group.is_alone = False
-                group.raft.record_removed_voters(())
+                record_removed_voters(group.raft, ())
             yield 1
 
     def _give_up_removed_servers(self, group: Group, members: tuple[ServerId, ...], jetstream: JetStream) -> None:
@@ -65,7 +66,7 @@ class QuorumOverride:
         is_stuck = group.is_leaderless() or any(peer not in members for peer in group.raft.peers)
         group.is_alone = (group.is_alone or is_stuck) and _can_continue_as_sole_voter(group, jetstream)
         known: set[str] = {*(() if group.is_alone else members), *group.wanted}
-        group.raft.record_removed_voters(tuple([peer for peer in group.raft.peers if peer not in known]))
+        record_removed_voters(group.raft, tuple([peer for peer in group.raft.peers if peer not in known]))
         if group.is_leaderless() or group.is_alone:
             self._lower_quorum_to_remaining(group, known, self._logs.now)
 
@@ -76,7 +77,7 @@ class QuorumOverride:
         if raft.me in left and len(left) < raft.state.members.quorum:
             gone = ", ".join(peer for peer in raft.peers if peer not in known)
             self._engine.log(Level.WARN, f"JetStream group {group.name} continues without removed servers: {gone}")
-            raft.lower_quorum(len(left) // 2 + 1, now)
+            lower_quorum(raft, len(left) // 2 + 1, now)
             group.schedule_processing()
 
 

@@ -19,6 +19,7 @@ from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.raft.durable_state import Survivors
 from refjs.core.raft.messages import EntryKind, Members, Snapshot
 from refjs.core.raft.node import Raft
+from refjs.core.raft.recovery import recover_as_sole_member
 from refjs.core.replica.damaged_state import rebuild_from_truncated_snapshot
 from refjs.core.replica.entries import GroupCodec
 from refjs.core.replica.replica import Replica
@@ -79,7 +80,7 @@ class SingleReplicaRecovery:
         # so that no sequence is assigned twice.
         given = replica.stream.store.last_seq + max(0, last - salvaged.index)
         farewell = b"" if replica.stream.config.mirror is not None else GroupCodec().encode(PassOver(given))
-        raft.recover_as_sole_member(farewell, now, salvaged)
+        recover_as_sole_member(raft, farewell, now, salvaged)
         group.schedule_processing()
 
     def _is_all_data_in_first_log(self, group: Group) -> bool:
@@ -104,7 +105,7 @@ class SingleReplicaRecovery:
         state, loss = apply_readable_entries(group, host, entries, last, found.damaged_bytes // _MESSAGE_MIN + 1)
         text = f"{label} after losing {last - group.snapshot_index() - len(entries)} log entries: {loss}"
         self._engine.log(Level.ERROR, f"{text}; the damaged file is kept next to the log")
-        raft.recover_as_sole_member(b"", now, Snapshot(last, term, Members((raft.me,)), state))
+        recover_as_sole_member(raft, b"", now, Snapshot(last, term, Members((raft.me,)), state))
         if not raft.halted:
             group.stream_body_store.finish_index_snapshot()
         group.schedule_processing()
