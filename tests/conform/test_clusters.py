@@ -20,6 +20,7 @@ from refjs.conform.reports import failures, scripts
 from refjs.conform.reports.as_json import finding_json
 from refjs.conform.reports.summary import describe_failure
 from refjs.conform.traces.trace import TraceError
+from refjs.core.raft.election_hints import postpone_election
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.units import SECOND
 from tests.conform.cluster_comparison.comparison import Comparison, Difference
@@ -138,7 +139,7 @@ def test_a_leader_that_only_the_cluster_under_test_elects_is_reported(monkeypatc
         target.cluster.run(SECOND)
         for node in target.cluster.nodes.values():
             for group in node._logs.groups.values():
-                group.raft.postpone_election(target.now() + 8 * SECOND)
+                postpone_election(group.raft, target.now() + 8 * SECOND)
 
     monkeypatch.setattr(target, "start", start_with_disk_and_elect_late)
     stop = Action(do=Verb.STOP, server=LEADER + "S")

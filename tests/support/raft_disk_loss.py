@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from refjs.core.raft.config import RaftConfig, RaftRules
+from refjs.core.raft.election_hints import step_down
 from refjs.core.raft.node import Raft
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.rng import Rng
@@ -108,5 +109,5 @@ class DiskLossRun:
         elif kind == 1:
             raft.compact(raft.state.applied, b"state %d" % raft.state.applied)
         else:
-            raft.step_down(self.net.now)
+            step_down(raft, self.net.now)
         self.net.take(raft.me)

@@ -43,6 +43,7 @@ CENTRAL: Final = (
     "refjs.core.jetstream.consumers.delivery_order",
     "refjs.core.raft.node",
     "refjs.core.raft.recovery",
+    "refjs.core.raft.election_hints",
     "refjs.core.raft.election",
     "refjs.core.raft.leader",
     "refjs.core.raft.follower",

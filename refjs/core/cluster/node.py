@@ -87,6 +87,7 @@ from refjs.core.engine.turn import Turn
 from refjs.core.jetstream.api.metadata_requests import MetadataRequests
 from refjs.core.jetstream.consumers.pull_requests import NEXT
 from refjs.core.jetstream.streams.leader_advisories import publish_metadata_leader
+from refjs.core.raft.election_hints import handle_lost_connection, handle_new_connection
 from refjs.core.raft.messages import AppendEntries, InstallSnapshot
 from refjs.core.storage.cipher import Keyring, NoKeys
 from refjs.core.storage.disk import Disk, DiskError
@@ -335,7 +336,7 @@ class Node:
                     event.peer
                 )  # the server may have restarted, so its next status starts afresh
                 for group in self._logs.groups.values():
-                    group.raft.handle_new_connection(event.peer, group.turn(), now)
+                    handle_new_connection(group.raft, event.peer, group.turn(), now)
                     group.schedule_processing()
             case PeerLost():
                 self._on_peer_lost(event.peer, now)
@@ -466,7 +467,7 @@ class Node:
         now = self._logs.now
         self._handovers.recover_pulls_from_peer(peer, now)
         for group in self._logs.groups.values():
-            group.raft.handle_lost_connection(peer, now)
+            handle_lost_connection(group.raft, peer, now)
             group.schedule_processing()
 
     def _should_keep_silent_peer_interest(self, key: Key) -> bool:

@@ -13,4 +13,5 @@ and "the thesis" is Ongaro's dissertation.
 - ``durable_state`` stores the persistent state through the ``Disk`` interface.
 - ``node.Raft`` is the entry point, and ``cluster.groups.group.GroupLog`` adapts it to the ``Log`` interface.
 - ``recovery`` returns a server to its group after data loss.
+- ``election_hints`` lets the application start an election earlier or later.
 """

@@ -234,28 +234,6 @@ class Raft:
             state.election_at = now
         return True
 
-    def handle_lost_connection(self, peer: ServerId, now: Nanos) -> None:
-        """Handle the loss of the connection to ``peer``. If ``peer`` was the leader, schedule an early election.
-
-        Another server may have detected the leader's failure first and already requested this server's vote. If this
-        server ignored a vote request because the leader still seemed active, it processes that request now.
-        """
-        state = self.state
-        if state.leader == peer and state.role is Role.FOLLOWER:
-            state.now, state.leader = now, NOBODY
-            state.election_at = now + self._rank_in_campaign_order(peer) * state.config.heartbeat // 8
-            early, state.early = state.early, None
-            if early is not None:
-                self.step(early, now)
-
-    def handle_new_connection(self, peer: ServerId, turn: int, now: Nanos) -> None:
-        """Handle a new connection to ``peer``. A leader schedules a heartbeat, and others look for a leader."""
-        state = self.state
-        if state.role is not Role.LEADER:
-            self.campaign_soon(turn, now)
-        elif peer in state.progress:
-            state.heartbeat_at = now
-
     def send_heartbeats_now(self, now: Nanos) -> None:
         """Send a heartbeat ahead of time, which tells the followers the commit index."""
         state = self.state
@@ -274,38 +252,6 @@ class Raft:
     def announce_commit(self) -> bool:
         """Send the commit index ahead of the next heartbeat, and return whether any follower needed it."""
         return self.state.role is Role.LEADER and not self.halted and send_commit_notices(self.state)
-
-    def campaign_soon(self, turn: int, now: Nanos) -> None:
-        """Shorten the election timeout of a server that knows no leader to little more than a heartbeat interval.
-
-        A pre-vote cannot depose a leader, so an early attempt is harmless. Servers with different values of ``turn``
-        campaign at different times.
-        """
-        state, config = self.state, self.state.config
-        if config.prevote and config.sticky and not state.leader and state.memory_log.last_index:
-            state.election_at = min(state.election_at, now + config.heartbeat * (5 + turn) // 4)
-
-    def _rank_in_campaign_order(self, peer: ServerId) -> int:
-        """Return this server's position in the order in which followers campaign after losing the leader ``peer``.
-
-        Staggering the elections avoids split votes.
-        """
-        order = sorted({*self.peers, peer, self.me})
-        return (order.index(self.me) - order.index(peer) - 1) % len(order)
-
-    def campaign_now(self, now: Nanos) -> None:
-        """Schedule an election at ``now``, because this server was chosen as the first leader of a new group."""
-        self.state.election_at = now
-
-    def postpone_election(self, until: Nanos) -> None:
-        """Start no election before ``until``, unless a message resets the election timer."""
-        self.state.election_at = until
-
-    def step_down(self, now: Nanos) -> None:
-        """Step down as leader so that the group can elect a new leader."""
-        self.state.now = now
-        if self.state.role is Role.LEADER:
-            self.state.follow(self.state.term, NOBODY)
 
     def synced(self, ticket: int, now: Nanos) -> None:
         """Notify Raft that the fsync which it requested through ``Ready.sync`` has completed."""

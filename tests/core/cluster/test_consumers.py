@@ -6,6 +6,7 @@ from typing import Any, NamedTuple
 import pytest
 
 from refjs.core.engine.events import DeadlineReached
+from refjs.core.raft.election_hints import step_down
 from refjs.core.types.units import SECOND
 from refjs.core.wire.client import MsgReceived
 from tests.support.cluster_net import LATENCY, Client, ClusterNet, stocked_cluster
@@ -195,7 +196,7 @@ def test_waiting_pull_gets_409_when_the_leader_steps_down(net: ClusterNet, clien
     client.pub(NEXT, json.dumps({"batch": 1, "expires": 60 * SECOND}).encode(), "waiting")
     net.run(TRAVEL)
 
-    net.find_raft_groups(STREAM)[leader].raft.step_down(net.now)
+    step_down(net.find_raft_groups(STREAM)[leader].raft, net.now)
     net.find_raft_groups(STREAM)[leader].schedule_processing()
     net.step(leader, DeadlineReached())
     net.run(TRAVEL)

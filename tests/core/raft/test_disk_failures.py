@@ -6,6 +6,7 @@ import pytest
 
 from refjs.core.raft.config import RaftConfig, RaftRules
 from refjs.core.raft.durable_state import DiskStore, HardState, NullStore, Recovered
+from refjs.core.raft.election_hints import step_down
 from refjs.core.raft.messages import AppendEntries, RequestVote, VoteReply
 from refjs.core.raft.node import Raft
 from refjs.core.raft.state import Role
@@ -258,7 +259,7 @@ def test_empty_server_of_a_new_group_keeps_its_vote(restarts: int) -> None:
         net.settle(down="c")
         net.propose(name, b"of %s" % name.encode())
         net.settle(down="c")
-        net.rafts[A].step_down(net.now)
+        step_down(net.rafts[A], net.now)
     damage(net, A)
     net.fire("b")  # a rejects this heartbeat, and c learns of the group from it
 
@@ -354,7 +355,7 @@ def test_repaired_server_stays_fenced_until_its_entries_are_durable() -> None:
     """A server with a corrupt log stays fenced if the power fails before the repaired entries are synced."""
     net = with_entries()
     damage(net, B)
-    net.rafts[A].step_down(net.now)
+    step_down(net.rafts[A], net.now)
     net.run(30 * SECOND, down="b")
     assert lose_power_before_the_sync(net).fenced
 

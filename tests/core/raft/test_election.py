@@ -4,6 +4,7 @@ import pytest
 
 from refjs.core.raft.config import RaftConfig, RaftRules
 from refjs.core.raft.durable_state import HardState, NullStore, Recovered
+from refjs.core.raft.election_hints import campaign_now, handle_lost_connection
 from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, RequestVote, TimeoutNow, VoteReply
 from refjs.core.raft.node import Raft
 from refjs.core.raft.state import Role
@@ -300,11 +301,11 @@ def test_early_vote_request_is_granted_once_the_leader_is_known_lost(first: str)
     net.fire("a")
     net.settle()
     candidate, other = (net.rafts[server] for server in ((B, C) if first == "b" else (C, B)))
-    candidate.handle_lost_connection(A, net.now)
+    handle_lost_connection(candidate, A, net.now)
     net.fire(first)
     net.settle(down="a")
     assert other.leader == A
-    other.handle_lost_connection(A, net.now)
+    handle_lost_connection(other, A, net.now)
     net.take(other.me)
     net.settle(down="a")
     assert candidate.role is Role.LEADER
@@ -467,7 +468,7 @@ def test_granting_a_vote_resets_the_election_timer() -> None:
 def test_campaign_now_overrides_the_election_timeout() -> None:
     """The first leader of a new group does not wait for its own election timeout."""
     net = Net()
-    net.rafts[B].campaign_now(5)
+    campaign_now(net.rafts[B], 5)
     assert net.rafts[B].next_deadline() == 5
 
 
@@ -479,7 +480,7 @@ def test_two_followers_that_campaign_at_once_elect_one_of_them() -> None:
     former = net.leader()
     first, second = (raft for raft in net.rafts.values() if raft is not former)
     for raft in (first, second):
-        raft.handle_lost_connection(former.me, net.now)
+        handle_lost_connection(raft, former.me, net.now)
         net.fire(raft.me)
     net.settle(down=former.me)
     assert (first.role, second.role, second.leader) == (Role.LEADER, Role.FOLLOWER, first.me)

@@ -4,6 +4,7 @@ from typing import Final
 
 import pytest
 
+from refjs.core.raft.election_hints import step_down
 from refjs.core.raft.messages import AppendEntries, InstallSnapshot, Message
 from refjs.core.raft.progress import Mode
 from refjs.core.raft.recovery import request_snapshot
@@ -62,7 +63,7 @@ def test_divergent_follower_is_repaired_from_the_leaders_disk() -> None:
     for number in range(5):
         net.propose("c", b"never committed %d" % number)
     net.wire.clear()
-    net.rafts[C].step_down(net.now)
+    step_down(net.rafts[C], net.now)
     net.elect("a")
     net.wire.clear()
     for number in range(40):

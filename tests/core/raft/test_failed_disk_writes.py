@@ -2,6 +2,7 @@
 
 import pytest
 
+from refjs.core.raft.election_hints import handle_lost_connection
 from refjs.core.raft.messages import AppendEntries, Members, RequestVote, Snapshot
 from refjs.core.raft.node import Raft
 from refjs.core.raft.recovery import recover_as_sole_member
@@ -99,7 +100,7 @@ def test_losing_a_peer_other_than_the_leader_changes_nothing() -> None:
     for me, lost in ((B, C), (C, B), (A, B), (A, A)):
         raft = net.rafts[me]
         before = raft.fingerprint_server(), raft.next_deadline()
-        raft.handle_lost_connection(lost, net.now)
+        handle_lost_connection(raft, lost, net.now)
         assert (raft.fingerprint_server(), raft.next_deadline()) == before
 
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from refjs.core.raft.election_hints import handle_lost_connection, step_down
 from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, RequestVote, VoteReply
 from refjs.core.raft.recovery import await_leader, request_snapshot
 from refjs.core.raft.state import Role
@@ -56,7 +57,7 @@ def test_heartbeat_unfences_a_server_that_has_repaired_its_log() -> None:
     net.disks[B].replace("group/log", bytes(log))
     raft = net.crash(B, keep=True)
     assert raft.fenced
-    net.rafts[A].step_down(net.now)
+    step_down(net.rafts[A], net.now)
     while all(each.role is not Role.LEADER for each in net.rafts.values()):  # The other two elect a leader.
         if net.wire:
             message = net.wire.pop(0)
@@ -89,7 +90,7 @@ def test_followers_stagger_their_elections_when_the_leader_is_lost() -> None:
     net.run(2 * SECOND)
     others = [raft for name, raft in net.rafts.items() if name != A]
     for raft in others:
-        raft.handle_lost_connection(A, net.now)
+        handle_lost_connection(raft, A, net.now)
     deadlines = [(raft.next_deadline() or 0) - net.now for raft in others]
     assert deadlines[0] == 0
     assert deadlines == sorted({*deadlines})

@@ -2,6 +2,7 @@
 
 import pytest
 
+from refjs.core.raft.election_hints import step_down
 from refjs.core.raft.messages import RequestVote, VoteReply
 from refjs.core.types.units import SECOND
 from tests.support.raft_disk_loss import SlowNet
@@ -45,7 +46,7 @@ def test_wiped_server_does_not_elect_the_former_leader_that_refilled_it() -> Non
     """Its vote for that leader counts only in a unanimous election."""
     net = with_former_leader(entries=9)
     net.run(3 * SECOND, down="b")
-    net.rafts[A].step_down(net.now)
+    step_down(net.rafts[A], net.now)
     net.run(60 * SECOND, down="b")
     assert not net.rafts[A].leads()
 
@@ -76,7 +77,7 @@ def test_group_of_two_elects_a_leader_before_the_wiped_server_has_a_target() -> 
     net.wipe(B)
     net.fire("a")
     net.deliver(net.wire.pop())
-    net.rafts[A].step_down(net.now)
+    step_down(net.rafts[A], net.now)
     assert net.rafts[B].fenced
 
     net.run(30 * SECOND)

@@ -24,6 +24,7 @@ from refjs.core.engine.server_quota import ServerQuota
 from refjs.core.jetstream.api.jetstream import JetStream
 from refjs.core.jetstream.disk_space import log_full_disk
 from refjs.core.jetstream.streams.admission import log_server_limit_exceeded
+from refjs.core.raft.election_hints import handle_lost_connection
 from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, InstallSnapshot, RequestVote
 from refjs.core.raft.recovery import request_snapshot
 from refjs.core.raft.state import Role
@@ -93,7 +94,7 @@ class StorageLimits:
             group.lacks_space = False
         elif isinstance(message, RequestVote) and group.lacks_space and group.raft.leader:
             # This follower does not help its leader to commit, so it must not shield the leader from an election.
-            group.raft.handle_lost_connection(group.raft.leader, self._logs.now)
+            handle_lost_connection(group.raft, group.raft.leader, self._logs.now)
         return received
 
     def should_accept_replica_note(self, note: ReplicaNote) -> bool:

@@ -30,6 +30,7 @@ from refjs.core.engine.timers import Timers
 from refjs.core.errors.table import ApiError
 from refjs.core.raft.config import RaftConfig
 from refjs.core.raft.durable_state import DiskStore
+from refjs.core.raft.election_hints import campaign_now, campaign_soon
 from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, InstallSnapshot, Message
 from refjs.core.raft.node import Raft
 from refjs.core.raft.recovery import await_leader
@@ -237,9 +238,9 @@ class ClusterLogs(Logs):
         if (
             begins or not group.has_other_voters()
         ):  # a group with one voter does not need to wait for an election timeout
-            raft.campaign_now(self.now)
+            campaign_now(raft, self.now)
         else:
-            raft.campaign_soon(group.turn(), self.now)
+            campaign_soon(raft, group.turn(), self.now)
         if is_initial_member and raft.last_index == 0 and not is_new:
             self._founders.add(group, assignment, self.now)
         self._founders.forget_unopened_stream(assignment.group)

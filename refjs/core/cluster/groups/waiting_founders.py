@@ -14,6 +14,7 @@ otherwise wait forever for replicas that were added in the meantime and have no 
 from typing import Final, final
 
 from refjs.core.cluster.groups.group import Group
+from refjs.core.raft.election_hints import postpone_election
 from refjs.core.replica.metadata_entries import AssignStream
 from refjs.core.types.units import HOUR, SECOND, Nanos
 
@@ -79,9 +80,9 @@ class WaitingFounders:
         state = group.raft.state
         if group.raft.last_index:  # A leader or a repair has restored entries, which say who the members are.
             del self.waiting[group.name]
-            group.raft.postpone_election(min(state.election_at, now + state.election_timeout))
+            postpone_election(group.raft, min(state.election_at, now + state.election_timeout))
         else:
-            group.raft.postpone_election(now + HOUR)
+            postpone_election(group.raft, now + HOUR)
 
     def update_assignment(self, assignment: AssignStream) -> None:
         """Take note of a newer assignment."""
@@ -99,5 +100,5 @@ class WaitingFounders:
                 del self.waiting[name]
             elif each.can_bootstrap_group(now):
                 del self.waiting[name]
-                each.group.raft.postpone_election(max(each.election_at, now))
+                postpone_election(each.group.raft, max(each.election_at, now))
                 each.group.schedule_processing()

@@ -12,6 +12,7 @@ from refjs.core.engine.cluster_view import ClusterView
 from refjs.core.errors.table import ApiError
 from refjs.core.jetstream.api.jetstream import JetStream
 from refjs.core.jetstream.api.stream_moves import make_move_entry
+from refjs.core.raft.election_hints import handle_lost_connection
 from refjs.core.replica.metadata_entries import AssignStream, FinalizeStream, RemoveStream
 from refjs.core.types.log_line import Level
 from refjs.core.types.plain import decode_stream_config
@@ -117,7 +118,7 @@ class MembershipManager:
             text = f"JetStream cluster server {gone} was removed; it can rejoin in {format_duration(ABSENCE)}"
             self._logs.log(Level.INFO, text)
             for group in self._logs.groups.values():  # messages from the removed server are ignored from now on
-                group.raft.handle_lost_connection(gone, now)
+                handle_lost_connection(group.raft, gone, now)
                 group.schedule_processing()
         self._members = members
 

@@ -9,6 +9,7 @@ from refjs.core.cluster.groups.logs import META
 from refjs.core.cluster.routes.messages import GroupMessage
 from refjs.core.engine.events import DeadlineReached
 from refjs.core.raft.durable_state import DiskStore
+from refjs.core.raft.election_hints import step_down
 from refjs.core.raft.messages import InstallSnapshot, VoteReply
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.log_line import Level
@@ -57,7 +58,7 @@ def spare(net: ClusterNet) -> str:
     """Return a follower of the stream that has no clients and is not the meta leader."""
     while net.leader() != "n1" and len(set(net.followers(STREAM)) - {"n1", net.leader()}) == 0:
         meta = net.find_raft_groups(META)[net.leader()]
-        meta.raft.step_down(net.now)
+        step_down(meta.raft, net.now)
         meta.schedule_processing()
         net.step(meta.raft.me, DeadlineReached())
         net.elect()
