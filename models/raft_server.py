@@ -19,6 +19,7 @@ from refjs.core.raft.messages import (
 )
 from refjs.core.raft.node import Raft
 from refjs.core.raft.outbox import Ready
+from refjs.core.raft.snapshot_offers import offer_snapshot
 from refjs.models.drive import LOG, Drive, Files, open_log_store
 
 Line = tuple[int, bytes]
@@ -134,7 +135,7 @@ class Server:
                     self.sync()
             if self.raft.state.snapshot_wanted:  # The production server also compacts and offers a snapshot here.
                 self.compact()
-                self.raft.offer_snapshot(encode_snapshot(self.applied))
+                offer_snapshot(self.raft, encode_snapshot(self.applied))
             elif ready.sync == 0 or slow_sync:
                 return sent
 

@@ -14,4 +14,5 @@ and "the thesis" is Ongaro's dissertation.
 - ``node.Raft`` is the entry point, and ``cluster.groups.group.GroupLog`` adapts it to the ``Log`` interface.
 - ``recovery`` returns a server to its group after data loss.
 - ``election_hints`` lets the application start an election earlier or later.
+- ``snapshot_offers`` lets the application supply a snapshot on demand.
 """

@@ -272,27 +272,6 @@ class Raft:
         except DiskError as error:
             halt_on_disk_error(self, error)
 
-    def offer_snapshot(self, data: bytes) -> None:
-        """Provide ``data``, a full snapshot at the last applied index, for followers that need a snapshot."""
-        state = self.state
-        state.offered = Snapshot(
-            state.applied, state.memory_log.term_at(state.applied), state.members.members_at_index(state.applied), data
-        )
-        state.snapshot_wanted = False
-
-    def list_snapshots_in_flight(self) -> list[int]:
-        """Return the indexes of the snapshots that this leader is sending."""
-        transfers = [each.snapshot_transfer for each in self.state.progress.values()]
-        return [each.snapshot.index for each in transfers if each is not None]
-
-    def cancel_snapshot(self, index: int) -> None:
-        """Stop sending the snapshot at ``index``. The followers that needed it get a new one."""
-        for progress in self.state.progress.values():
-            transfer = progress.snapshot_transfer
-            if transfer is not None and transfer.snapshot.index == index:
-                progress.asked = transfer.renews
-                progress.become_probe(progress.match + 1)
-
     def compact(self, index: int, data: bytes, past_max: int = 0, *, again: bool = False) -> None:
         """Compact the log by replacing the entries up to ``index`` with the snapshot ``data``.
 

@@ -8,6 +8,7 @@ from refjs.core.raft.election_hints import step_down
 from refjs.core.raft.messages import AppendEntries, InstallSnapshot, Message
 from refjs.core.raft.progress import Mode
 from refjs.core.raft.recovery import request_snapshot
+from refjs.core.raft.snapshot_offers import offer_snapshot
 from refjs.core.types.units import SECOND, ServerId
 from tests.support.raft_net import Net
 
@@ -82,7 +83,7 @@ def test_leader_with_an_unreadable_log_sends_a_snapshot_instead() -> None:
     net.fire("a")
     net.settle()
     assert leader.state.snapshot_wanted
-    leader.offer_snapshot(b"everything")
+    offer_snapshot(leader, b"everything")
     net.run(5 * SECOND)
     assert net.rafts[C].commit == leader.commit
     assert not leader.state.snapshot_wanted
@@ -102,7 +103,7 @@ def test_follower_can_request_a_snapshot_without_losing_its_log() -> None:
     net.take(B)
     net.settle()
     assert leader.state.snapshot_wanted
-    leader.offer_snapshot(b"0123456789")
+    offer_snapshot(leader, b"0123456789")
     leader.propose(b"meanwhile")
     net.take(A)
     assert InstallSnapshot in kinds(net.wire)

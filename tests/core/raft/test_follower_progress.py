@@ -5,6 +5,7 @@ import pytest
 from refjs.core.raft.election_hints import handle_lost_connection, step_down
 from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, RequestVote, VoteReply
 from refjs.core.raft.recovery import await_leader, request_snapshot
+from refjs.core.raft.snapshot_offers import offer_snapshot
 from refjs.core.raft.state import Role
 from refjs.core.types.units import SECOND, ServerId
 from tests.support.raft_net import Net
@@ -32,7 +33,7 @@ def test_follower_catches_up_after_replacing_its_state_by_a_snapshot() -> None:
     request_snapshot(net.rafts[B], net.now)
     net.take(B)
     settle(net)
-    leader.offer_snapshot(b"0123456789" * 5)
+    offer_snapshot(leader, b"0123456789" * 5)
     net.take(A)
     in_flight, net.wire = net.wire, []
     for number in range(40):
@@ -184,7 +185,7 @@ def test_entries_after_a_replacement_snapshot_survive_a_restart() -> None:
     request_snapshot(net.rafts[B], net.now)
     net.take(B)
     while net.rafts[B].state.snapshot is None:
-        leader.offer_snapshot(b"state")
+        offer_snapshot(leader, b"state")
         net.take(A)
         net.deliver(net.wire.pop(0))
     raft = net.crash(B, keep=True)
@@ -208,7 +209,7 @@ def test_replacement_snapshot_advances_the_commit_index() -> None:
     request_snapshot(raft, net.now)
     net.take(B)
     while raft.state.snapshot is None:
-        leader.offer_snapshot(b"state")
+        offer_snapshot(leader, b"state")
         net.take(A)
         settle(net)
     assert (raft.commit, raft.state.applied) == (leader.commit, leader.commit)

@@ -19,6 +19,7 @@ from refjs.core.cluster.routes.messages import ReplicaNote
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.raft.follower import needs_snapshot
 from refjs.core.raft.messages import InstallSnapshot, Snapshot
+from refjs.core.raft.snapshot_offers import cancel_snapshot, list_snapshots_in_flight, offer_snapshot
 from refjs.core.replica.snapshot_parts import Position, SnapshotBuilder, SnapshotSource
 from refjs.core.storage.body_store import DamagedPage, LostBodyError, UnreadableMessage
 from refjs.core.storage.codec import CorruptData, Reader, Writer
@@ -40,7 +41,7 @@ def announce_snapshot(logs: ClusterLogs, group: Group, host: StreamHost) -> None
     """Announce a snapshot. It is taken only when a follower asks for it, because the follower may be down."""
     if group.work.wants_source:
         _create_snapshot_source(logs, group, host)
-    group.raft.offer_snapshot(IN_PARTS)
+    offer_snapshot(group.raft, IN_PARTS)
     group.work.has_announced = True
     group.schedule_processing()
 
@@ -58,13 +59,13 @@ def record_part_request(logs: ClusterLogs, group: Group, host: StreamHost, note:
     """Record which part of a snapshot a follower needs next. ``send_snapshot_parts`` answers the request."""
     raft, work = group.raft, group.work
     term, index, held, seq, offset = Reader(note.body).u64s()
-    if term != raft.term or index not in raft.list_snapshots_in_flight() or group.state_health is ReplicaHealth.BROKEN:
+    if term != raft.term or index not in list_snapshots_in_flight(raft) or group.state_health is ReplicaHealth.BROKEN:
         return
     if index == raft.state.applied:
         _create_snapshot_source(logs, group, host)
     if index not in work.sources:  # The stream has changed since the announcement.
         work.wants_source = True
-        raft.cancel_snapshot(index)
+        cancel_snapshot(raft, index)
         group.schedule_processing()
         return
     work.sources[index] = work.sources[index][0], logs.now
@@ -113,7 +114,7 @@ def _encode_position(term: int, index: int, position: Position) -> bytes:
 
 def drop_unused_snapshots(group: Group, now: Nanos = 0) -> None:
     """Drop the leader's snapshots that are finished or idle at ``now``. Without ``now``, drop all of them."""
-    work, in_flight = group.work, group.raft.list_snapshots_in_flight()
+    work, in_flight = group.work, list_snapshots_in_flight(group.raft)
     for index, (_, read_at) in list(work.sources.items()):
         if not now or index not in in_flight or now - read_at > _IDLE_MAX:
             del work.sources[index]
@@ -122,7 +123,7 @@ def drop_unused_snapshots(group: Group, now: Nanos = 0) -> None:
                 group.stream_body_store.segments.usage.allow_deletion()
             if not now and index in in_flight:
                 work.wants_source = True
-                group.raft.cancel_snapshot(index)
+                cancel_snapshot(group.raft, index)
                 group.schedule_processing()
 
 
