@@ -20,6 +20,7 @@ from typing import Final, final
 from refjs.core.raft.config import RaftConfig
 from refjs.core.raft.durable_state import HardState, NullStore, Recovered
 from refjs.core.raft.encoding import encode
+from refjs.core.raft.inspection import fingerprint_server, fork_server
 from refjs.core.raft.messages import Message
 from refjs.core.raft.node import Raft
 from refjs.core.raft.state import Role
@@ -157,7 +158,7 @@ class PlainRaft:
 
     def _run_event(self, server: int, event: Callable[[Raft], None]) -> _Step:
         """Return the effect of one event on one server, assuming that disk writes are durable immediately."""
-        raft = self._servers[server].fork_server(NullStore())
+        raft = fork_server(self._servers[server], NullStore())
         event(raft)
         return self._drain_ready(raft)
 
@@ -178,7 +179,7 @@ class PlainRaft:
         return raft
 
     def _intern_server(self, raft: Raft) -> int:
-        number = self._numbers.setdefault((raft.me, *raft.fingerprint_server()), len(self._servers))
+        number = self._numbers.setdefault((raft.me, *fingerprint_server(raft)), len(self._servers))
         if number == len(self._servers):
             self._servers.append(raft)
             self._accepted.append(-1)

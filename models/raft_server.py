@@ -5,6 +5,7 @@ from typing import final
 
 from refjs.core.raft.durable_state import HardState, NullStore, Recovered
 from refjs.core.raft.encoding import decode_entry, encode, encode_entry
+from refjs.core.raft.inspection import fingerprint_server, fork_server
 from refjs.core.raft.messages import (
     AppendAccepted,
     AppendEntries,
@@ -46,7 +47,7 @@ class Server:
         raft, durable = self.raft, self.durable
         held = tuple(sorted({(wait, encode(message)) for wait, message in raft.state.outbox.held_messages()}))
         is_new_group = raft.state.is_new_group and raft.last_index == 0
-        known = (raft.me, raft.fingerprint_server(), is_new_group, held, self.is_syncing())
+        known = (raft.me, fingerprint_server(raft), is_new_group, held, self.is_syncing())
         snapshot = (_snapshot_fingerprint(raft.state.snapshot), raft.state.snapshot_wanted)
         # The fingerprint omits the bytes of the hard state file, because only the last record affects recovery.
         log = b"" if self.drive is None else self.drive.read(LOG)
@@ -83,7 +84,7 @@ class Server:
         """Return an independent copy of the server."""
         drive = None if self.drive is None else self.drive.fork()
         store = NullStore() if drive is None else open_log_store(drive)[0]
-        copy = Server(self.raft.fork_server(store), self.durable, self.ticket, drive)
+        copy = Server(fork_server(self.raft, store), self.durable, self.ticket, drive)
         copy.applied = self.applied
         return copy
 

@@ -26,6 +26,7 @@ from typing import Final, final
 from refjs.core.raft.config import RaftConfig, RaftRules
 from refjs.core.raft.durable_state import NullStore, Recovered, Store
 from refjs.core.raft.encoding import encode
+from refjs.core.raft.inspection import check_invariants
 from refjs.core.raft.messages import (
     AppendAccepted,
     AppendEntries,
@@ -251,7 +252,7 @@ class RaftModel(Model[int]):
         try:
             subject = event(fork)
             sent = self._collect_sent_messages(subject)
-            subject.raft.check_invariants()
+            check_invariants(subject.raft)
         except (AssertionError, LookupError) as error:
             return Step(f"{label}: {error}", server, 0, ASSERTIONS)
         fault = _find_step_violation(before, subject, restarted=subject is not fork)

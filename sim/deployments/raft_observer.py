@@ -11,6 +11,7 @@ from typing import Final, Protocol, final
 from zlib import crc32
 
 from refjs.core.raft.durable_state import HardState
+from refjs.core.raft.inspection import check_invariants
 from refjs.core.raft.messages import (
     AppendAccepted,
     AppendRejected,
@@ -478,7 +479,7 @@ def _check_invariants(seen: Seen, raft: Raft) -> None:
     seen.unchecked += 1
     if seen.unchecked * _CHECKED >= memory_log.last_index - memory_log.base_index:
         seen.unchecked = 0
-        raft.check_invariants()
+        check_invariants(raft)
     for progress in raft.state.progress.values():
         progress.check(memory_log.last_index)
 

@@ -4,6 +4,7 @@ from typing import Final
 
 from refjs.core.raft.config import RaftConfig, RaftRules
 from refjs.core.raft.durable_state import DiskStore
+from refjs.core.raft.inspection import check_invariants
 from refjs.core.raft.messages import Entry, EntryKind, Message, Peers
 from refjs.core.raft.node import Raft
 from refjs.core.raft.state import Role
@@ -67,7 +68,7 @@ class Net:
         """Process the pending output of ``name``."""
         raft = self.rafts[name]
         while True:
-            raft.check_invariants()
+            check_invariants(raft)
             ready = raft.ready()
             self.wire += ready.messages
             if ready.snapshot is not None:

@@ -1,5 +1,6 @@
 """The safety properties of a Raft group, checked from outside while a test drives it."""
 
+from refjs.core.raft.inspection import check_invariants
 from refjs.core.raft.messages import Entry
 from refjs.core.raft.state import Role
 from refjs.core.types.units import ServerId
@@ -23,7 +24,7 @@ class Watch:
     def look(self) -> None:
         """Check the current state."""
         for name, raft in self.net.rafts.items():
-            raft.check_invariants()
+            check_invariants(raft)
             self._one_vote(name)
             self._election_safety(name)
             self._state_machine_safety(name)

@@ -45,6 +45,7 @@ CENTRAL: Final = (
     "refjs.core.raft.recovery",
     "refjs.core.raft.election_hints",
     "refjs.core.raft.snapshot_offers",
+    "refjs.core.raft.inspection",
     "refjs.core.raft.election",
     "refjs.core.raft.leader",
     "refjs.core.raft.follower",

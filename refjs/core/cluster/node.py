@@ -88,6 +88,7 @@ from refjs.core.jetstream.api.metadata_requests import MetadataRequests
 from refjs.core.jetstream.consumers.pull_requests import NEXT
 from refjs.core.jetstream.streams.leader_advisories import publish_metadata_leader
 from refjs.core.raft.election_hints import handle_lost_connection, handle_new_connection
+from refjs.core.raft.inspection import check_invariants
 from refjs.core.raft.messages import AppendEntries, InstallSnapshot
 from refjs.core.storage.cipher import Keyring, NoKeys
 from refjs.core.storage.disk import Disk, DiskError
@@ -763,7 +764,7 @@ class Node:
         """Assert every invariant of the broker and of its groups."""
         self.broker.check_invariants()
         for group in self._logs.groups.values():
-            group.raft.check_invariants()
+            check_invariants(group.raft)
             is_volatile = group.memory_files is not None and group.memory_files.is_in_memory
             assert not (is_volatile and group.other_members()), "a log that other servers copy must be on the disk"
 

@@ -15,4 +15,5 @@ and "the thesis" is Ongaro's dissertation.
 - ``recovery`` returns a server to its group after data loss.
 - ``election_hints`` lets the application start an election earlier or later.
 - ``snapshot_offers`` lets the application supply a snapshot on demand.
+- ``inspection`` copies, compares and checks a server for model checkers and tests.
 """

@@ -334,21 +334,6 @@ class Raft:
         state.memory_log.compact(min(state.applied, state.store.spare(state.memory_log.base_index)))
         return Ready(messages, ticket, committed, snapshot)
 
-    def fork_server(self, store: Store) -> Raft:
-        """Return an independent copy of this server that writes to ``store``."""
-        copy = Raft(self.state.fork(store))
-        copy.halted = self.halted
-        return copy
-
-    def fingerprint_server(self) -> tuple[object, ...]:
-        """Return a hashable value that identifies this server's state, excluding its timers."""
-        return (self.halted, *self.state.fingerprint())
-
-    def check_invariants(self) -> None:
-        """Assert the invariants that must hold between calls."""
-        if not self.halted:
-            self.state.check()
-
     def halt(self, error: DiskError) -> None:
         """Halt this server because the disk has failed, even if this group has not seen a write error itself."""
         if not self.halted:

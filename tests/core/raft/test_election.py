@@ -5,6 +5,7 @@ import pytest
 from refjs.core.raft.config import RaftConfig, RaftRules
 from refjs.core.raft.durable_state import HardState, NullStore, Recovered
 from refjs.core.raft.election_hints import campaign_now, handle_lost_connection
+from refjs.core.raft.inspection import fingerprint_server
 from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, RequestVote, TimeoutNow, VoteReply
 from refjs.core.raft.node import Raft
 from refjs.core.raft.state import Role
@@ -147,10 +148,10 @@ def test_higher_term_deposes_a_leader_and_lower_term_is_ignored() -> None:
     net.elect("a")
     net.rafts[A].step(VoteReply(B, A, 5, granted=False, pre=False, empty=False), net.now)
     assert (net.rafts[A].role, net.rafts[A].term) == (Role.FOLLOWER, 5)
-    before = net.rafts[A].fingerprint_server()
+    before = fingerprint_server(net.rafts[A])
     net.rafts[A].step(VoteReply(B, A, 4, granted=True, pre=False, empty=False), net.now)
     net.rafts[A].step(AppendEntries(B, A, 4, 0, 0, 1, []), net.now)
-    assert net.rafts[A].fingerprint_server() == before
+    assert fingerprint_server(net.rafts[A]) == before
 
 
 def test_a_candidate_follows_the_leader_of_its_term() -> None:

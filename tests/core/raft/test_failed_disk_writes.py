@@ -3,6 +3,7 @@
 import pytest
 
 from refjs.core.raft.election_hints import handle_lost_connection
+from refjs.core.raft.inspection import fingerprint_server
 from refjs.core.raft.messages import AppendEntries, Members, RequestVote, Snapshot
 from refjs.core.raft.node import Raft
 from refjs.core.raft.recovery import recover_as_sole_member
@@ -45,7 +46,7 @@ class NetWithFullDisk(Net):
 
 def is_dead(raft: Raft, now: int) -> bool:
     """Return whether a server neither sends messages nor reacts to them."""
-    before = raft.fingerprint_server()
+    before = fingerprint_server(raft)
     raft.step(RequestVote(C, raft.me, 99, 99, 99, pre=False, transfer=False), now)
     raft.step(AppendEntries(C, raft.me, 99, 0, 0, 0, []), now)
     raft.advance(now + 60 * SECOND)
@@ -59,7 +60,7 @@ def is_dead(raft: Raft, now: int) -> bool:
     )
     ready = raft.ready()
     silent = (ready.messages, ready.sync, ready.committed, ready.snapshot) == ([], 0, [], None)
-    return said == (0, 0, False, None, False) and silent and raft.fingerprint_server() == before
+    return said == (0, 0, False, None, False) and silent and fingerprint_server(raft) == before
 
 
 @pytest.mark.parametrize("victim", [A, B])
@@ -99,9 +100,9 @@ def test_losing_a_peer_other_than_the_leader_changes_nothing() -> None:
     net.run(SECOND)
     for me, lost in ((B, C), (C, B), (A, B), (A, A)):
         raft = net.rafts[me]
-        before = raft.fingerprint_server(), raft.next_deadline()
+        before = fingerprint_server(raft), raft.next_deadline()
         handle_lost_connection(raft, lost, net.now)
-        assert (raft.fingerprint_server(), raft.next_deadline()) == before
+        assert (fingerprint_server(raft), raft.next_deadline()) == before
 
 
 def test_leader_resumes_only_after_the_transfer_timeout() -> None:

@@ -3,6 +3,7 @@
 import pytest
 
 from refjs.core.raft.election_hints import handle_lost_connection, step_down
+from refjs.core.raft.inspection import fingerprint_server
 from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, RequestVote, VoteReply
 from refjs.core.raft.recovery import await_leader, request_snapshot
 from refjs.core.raft.snapshot_offers import offer_snapshot
@@ -77,11 +78,11 @@ def test_sync_count_does_not_affect_the_state_fingerprint() -> None:
     net.elect("a")
     net.run(2 * SECOND)
     for raft in net.rafts.values():
-        before = raft.fingerprint_server()
+        before = fingerprint_server(raft)
         for _ in range(3):
             raft.synced(raft.state.outbox.ticket(), net.now)
             raft.ready()
-        assert raft.fingerprint_server() == before
+        assert fingerprint_server(raft) == before
 
 
 def test_followers_stagger_their_elections_when_the_leader_is_lost() -> None:
@@ -118,9 +119,9 @@ def test_repeated_await_leader_changes_nothing() -> None:
     await_leader(raft, raft.term)
     net.take(B)
     assert raft.fenced
-    before = raft.fingerprint_server()
+    before = fingerprint_server(raft)
     await_leader(raft, raft.term)
-    assert raft.fingerprint_server() == before
+    assert fingerprint_server(raft) == before
 
 
 def test_server_awaiting_a_term_refuses_entries_from_older_leaders() -> None:

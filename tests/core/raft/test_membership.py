@@ -4,6 +4,7 @@ import pytest
 
 from refjs.core.raft.config import RaftConfig
 from refjs.core.raft.durable_state import HardState, NullStore, Recovered
+from refjs.core.raft.inspection import fingerprint_server
 from refjs.core.raft.messages import Entry, EntryKind, Peers
 from refjs.core.raft.node import Raft
 from refjs.core.raft.state import Role
@@ -186,9 +187,9 @@ def test_running_group_cannot_be_bootstrapped_again(peers: Peers) -> None:
     for raft in net.rafts.values():
         raft.bootstrap_group((A, B, C), net.now)
     for began in range(3):
-        before = [(raft.fingerprint_server(), raft.next_deadline()) for raft in net.rafts.values()]
+        before = [(fingerprint_server(raft), raft.next_deadline()) for raft in net.rafts.values()]
         assert not any(raft.bootstrap_group(peers, net.now) for raft in net.rafts.values())
-        assert [(raft.fingerprint_server(), raft.next_deadline()) for raft in net.rafts.values()] == before
+        assert [(fingerprint_server(raft), raft.next_deadline()) for raft in net.rafts.values()] == before
         if began == 0:
             net.elect("a")
         else:

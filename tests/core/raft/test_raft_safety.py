@@ -8,6 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from refjs.core.raft.config import RaftRules
+from refjs.core.raft.inspection import fingerprint_server
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import SECOND
 from tests.support.raft_disk_loss import DiskLossRun
@@ -154,7 +155,7 @@ def test_the_same_seed_gives_the_same_run() -> None:
     one, two = (long_run(7, size=3, steps=800) for _ in range(2))
     assert one.net.wire == two.net.wire
     for name in one.net.names:
-        assert one.net.rafts[name].fingerprint_server() == two.net.rafts[name].fingerprint_server()
+        assert fingerprint_server(one.net.rafts[name]) == fingerprint_server(two.net.rafts[name])
         assert one.net.rafts[name].next_deadline() == two.net.rafts[name].next_deadline()
 
 
