@@ -148,7 +148,7 @@ class DetachedLogs(LocalLogs):
     def is_borrowed(self, assignment: AssignStream) -> bool:
         return assignment.group in self._opened
 
-    def why_not_changed(self, entry: MetaEntry) -> ApiError | None:
+    def check_metadata_change(self, entry: MetaEntry) -> ApiError | None:
         if (entry.account, entry.name) not in self.served:
             return None
         if isinstance(entry, RemoveStream):

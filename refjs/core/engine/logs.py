@@ -68,7 +68,7 @@ class Logs(ABC):
 
         return Replica.restore(snapshot, profile, None, self.sizes)
 
-    def gives_up(self, assignment: AssignStream, replica: Replica, loss: LostMessage) -> bool:
+    def request_lost_message(self, assignment: AssignStream, replica: Replica, loss: LostMessage) -> bool:
         """Report that this server cannot read a message. Return whether the other replicas are asked for it."""
         return False
 
@@ -82,7 +82,7 @@ class Logs(ABC):
     def forget_read_errors(self, group: str) -> None:
         """Record that the reads of a stream succeed again."""
 
-    def replaces_index(self, assignment: AssignStream, damage: str) -> bool:
+    def request_new_index(self, assignment: AssignStream, damage: str) -> bool:
         """Report that this server cannot read an index page. Return whether it is replaced without a restart."""
         return False
 
@@ -92,7 +92,7 @@ class Logs(ABC):
     def mark_unassigned(self, assignment: AssignStream) -> None:
         """Mark the log of a stream that is being restored from a backup and is not yet in the JetStream metadata."""
 
-    def clear_unassigned(self, known: set[str]) -> None:
+    def drop_unassigned_groups(self, known: set[str]) -> None:
         """Delete the logs of streams whose restore was interrupted by a shutdown.
 
         A log is deleted if ``mark_unassigned`` marked it and its group is not in ``known``.
@@ -102,15 +102,15 @@ class Logs(ABC):
         """Return whether the stream belongs to another metadata log, so that snapshots must leave it out."""
         return False
 
-    def why_not_changed(self, entry: MetaEntry) -> ApiError | None:
+    def check_metadata_change(self, entry: MetaEntry) -> ApiError | None:
         """Return an error if ``entry`` would update or delete a stream that belongs to another metadata log."""
         return None
 
-    def has_kept(self, assignment: AssignStream) -> bool:
+    def has_earlier_replica(self, assignment: AssignStream) -> bool:
         """Return whether this server's disk still holds a replica of the stream from an earlier stream assignment."""
         return False
 
-    def drop_deleted(self, known: set[str]) -> None:
+    def drop_deleted_groups(self, known: set[str]) -> None:
         """Delete the logs of streams that were deleted while this server was down.
 
         ``known`` contains the names of the Raft groups in the latest metadata snapshot.
@@ -121,7 +121,7 @@ class Logs(ABC):
         """Delete the log of a deleted stream."""
 
     @abstractmethod
-    def choose(
+    def choose_servers(
         self, config: StreamConfig, keep: list[str], without: Sequence[str] = (), beside: Sequence[str] = ()
     ) -> list[str] | ApiError:
         """Choose the servers for a stream, or return an error if too few servers are suitable.
@@ -135,11 +135,11 @@ class Logs(ABC):
         """Record that a stream was assigned to its servers (``delta`` is +1) or removed from them (-1)."""
 
     @abstractmethod
-    def follow(self, assignment: AssignStream) -> None:
+    def follow_assignment(self, assignment: AssignStream) -> None:
         """Start changing the membership of a local stream's Raft group to match the stream's new ``assignment``."""
 
     @abstractmethod
-    def keeps(self, assignment: AssignStream, adopted: int | None = None) -> bool:
+    def holds_replica(self, assignment: AssignStream, adopted: int | None = None) -> bool:
         """Return whether this server holds a replica of the stream.
 
         This method also returns True if the stream's log shows that ``assignment`` is out of date. A stream assignment
@@ -315,7 +315,7 @@ class LocalLogs(Logs):
         self._unassigned[assignment.group] = _unassigned_marker_file_name(assignment.group)
         self.disk.replace(self._unassigned[assignment.group], assignment.group.encode())
 
-    def clear_unassigned(self, known: set[str]) -> None:
+    def drop_unassigned_groups(self, known: set[str]) -> None:
         from refjs.core.replica.metadata_salvage import UNASSIGNED
 
         for note in self.disk.list(UNASSIGNED):
@@ -417,7 +417,7 @@ class LocalLogs(Logs):
         for log in self._streams.values():
             log.end()
 
-    def choose(
+    def choose_servers(
         self, config: StreamConfig, keep: list[str], without: Sequence[str] = (), beside: Sequence[str] = ()
     ) -> list[str] | ApiError:
         return [self._server_name] if config.num_replicas <= 1 else table.STREAM_REPLICAS_NOT_SUPPORTED
@@ -425,10 +425,10 @@ class LocalLogs(Logs):
     def count_assignment(self, assignment: AssignStream, delta: int) -> None:
         self._clear_unassigned_mark(assignment.group)
 
-    def follow(self, assignment: AssignStream) -> None:
+    def follow_assignment(self, assignment: AssignStream) -> None:
         """Do nothing, because a standalone server has no membership to change."""
 
-    def keeps(self, assignment: AssignStream, adopted: int | None = None) -> bool:
+    def holds_replica(self, assignment: AssignStream, adopted: int | None = None) -> bool:
         return True
 
     def take_lines(self) -> list[LogLine]:

@@ -244,7 +244,7 @@ class ClusterLogs(Logs):
         if is_initial_member and raft.last_index == 0 and not is_new:
             self._founders.add(group, assignment, self.now)
         self._founders.forget_unopened_stream(assignment.group)
-        self.follow(assignment)
+        self.follow_assignment(assignment)
         replica = Replica(config, assignment.timestamp, profile, group.body_store, self.sizes)
         if is_initial_member and not files and not is_new:
             self._report_lost_store(assignment, replica)
@@ -338,14 +338,14 @@ class ClusterLogs(Logs):
         if pages is not None and pages.missing and group.has_other_voters():
             self.mark_damaged(group, f"{len(pages.missing)} messages are missing")
 
-    def gives_up(self, assignment: AssignStream, replica: Replica, loss: LostMessage) -> bool:
+    def request_lost_message(self, assignment: AssignStream, replica: Replica, loss: LostMessage) -> bool:
         group = self.groups[assignment.group]
         if not group.has_other_voters():
             return False
         self.start_segment_repair(group, replica, loss.seq)
         return True
 
-    def replaces_index(self, assignment: AssignStream, damage: str) -> bool:
+    def request_new_index(self, assignment: AssignStream, damage: str) -> bool:
         self.mark_damaged(self.groups[assignment.group], damage, ReplicaHealth.BROKEN)
         return True
 
@@ -395,7 +395,7 @@ class ClusterLogs(Logs):
     def prepare_restart(self) -> None:
         finish(self.flush_journals_and_retry())
 
-    def follow(self, assignment: AssignStream) -> None:
+    def follow_assignment(self, assignment: AssignStream) -> None:
         group = self.groups.get(assignment.group)
         if group is None:  # the group's files are unusable
             return
@@ -611,7 +611,7 @@ class ClusterLogs(Logs):
             group.dropped = True
             self.timers.set(group.timer, None)
 
-    def drop_deleted(self, known: set[str]) -> None:
+    def drop_deleted_groups(self, known: set[str]) -> None:
         """Delete the files of streams that were deleted while this server was behind on the meta log.
 
         A stream counts as deleted if an old meta log entry names it but the newer meta snapshot does not. The files of
@@ -660,7 +660,7 @@ class ClusterLogs(Logs):
             return 1
         return int(data) if data.isdigit() else 1
 
-    def choose(
+    def choose_servers(
         self, config: StreamConfig, keep: list[str], without: Sequence[str] = (), beside: Sequence[str] = ()
     ) -> list[str] | ApiError:
         spread, everybody = self._options.spread, self._placement_candidates()
@@ -693,13 +693,13 @@ class ClusterLogs(Logs):
         had_it = [*before, *_to_server_ids(assignment.replica_servers())]
         self.short[assignment.group] = [each for each in members if each in had_it and each not in assignment.peers]
 
-    def has_kept(self, assignment: AssignStream) -> bool:
+    def has_earlier_replica(self, assignment: AssignStream) -> bool:
         with suppress(NotAllowed, Unreadable):  # ignore the file if it cannot be read
             since = self._disk.read(_joined_marker_file(assignment)) if assignment.revision > 1 else b""
             return since.isdigit() and int(since) < assignment.revision
         return False
 
-    def keeps(self, assignment: AssignStream, adopted: int | None = None) -> bool:
+    def holds_replica(self, assignment: AssignStream, adopted: int | None = None) -> bool:
         if self._options.me in assignment.replica_servers():
             return True
         group = self.groups.get(assignment.group)

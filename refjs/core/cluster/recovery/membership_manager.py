@@ -87,7 +87,7 @@ class MembershipManager:
         config = decode_stream_config(known.config)
         if len(known.peers) >= config.num_replicas:
             return []
-        chosen = self._logs.choose(replace(config, num_replicas=len(known.peers) + 1), known.peers, without)
+        chosen = self._logs.choose_servers(replace(config, num_replicas=len(known.peers) + 1), known.peers, without)
         return [] if isinstance(chosen, ApiError) or any(peer not in chosen for peer in known.peers) else chosen
 
     def _prune_under_replicated(self, jetstream: JetStream) -> Steps[None]:
@@ -165,7 +165,7 @@ class MembershipManager:
             jetstream.propose(make_move_entry(known, known.config, self._choose_replacement_peers(known, left), now))
 
     def _choose_replacement_peers(self, assignment: AssignStream, left: list[str]) -> list[str]:
-        chosen = self._logs.choose(decode_stream_config(assignment.config), left)
+        chosen = self._logs.choose_servers(decode_stream_config(assignment.config), left)
         return left if isinstance(chosen, ApiError) else chosen
 
     def record_change_complete(self, jetstream: JetStream, message: GroupMembersFinal) -> None:

@@ -90,7 +90,7 @@ class JetStream(AccountWatcher):
         self.apply_committed_metadata()
         self._keeper.schedule_if_needed()
         if self.meta.leads():
-            engine.logs.clear_unassigned(self._assigned_group_names())
+            engine.logs.drop_unassigned_groups(self._assigned_group_names())
 
     def _assigned_group_names(self) -> set[str]:
         return {each.group for each in self.assignments()}
@@ -234,7 +234,7 @@ class JetStream(AccountWatcher):
         """
         if done is not None and not self.queue.try_admit_write_request(len(self._waiting)):
             return
-        refused = self._engine.logs.why_not_changed(entry)
+        refused = self._engine.logs.check_metadata_change(entry)
         if refused is not None:
             if done is not None:
                 done(refused)
@@ -311,7 +311,7 @@ class JetStream(AccountWatcher):
         # ``_open_replica_if_needed`` skipped the stream because the disk was unreadable.
         for group in [group for group in self._asleep if group not in wanted]:
             self._asleep.pop(group).delete()
-        self._engine.logs.drop_deleted(set(wanted))
+        self._engine.logs.drop_deleted_groups(set(wanted))
         self._dormant, self._taken = {}, {}
         for entry in wanted.values():
             if entry.account not in self.streams:
@@ -420,7 +420,7 @@ class JetStream(AccountWatcher):
     def _remove_moved_unserved_replica(self, assignment: AssignStream) -> None:
         """Remove the local replica of a stored but unserved stream if the stream has moved to other servers."""
         host = self._asleep.get(assignment.group)
-        if host is not None and not self._engine.logs.keeps(assignment, host.replica.revision):
+        if host is not None and not self._engine.logs.holds_replica(assignment, host.replica.revision):
             del self._asleep[assignment.group]
             host.remove_local_replica()
 
@@ -474,10 +474,10 @@ class JetStream(AccountWatcher):
         assignment is out of date.
         """
         logs = self._engine.logs
-        if logs.keeps(assignment) or logs.has_kept(assignment):
+        if logs.holds_replica(assignment) or logs.has_earlier_replica(assignment):
             self._host_replica(streams, assignment, config)
             host = streams.hosts.get(assignment.name)
-            if host is not None and not logs.keeps(assignment, host.replica.revision):
+            if host is not None and not logs.holds_replica(assignment, host.replica.revision):
                 self._remove_moved_replica(streams, host)
 
     def _host_replica(self, streams: AccountStreams, assignment: AssignStream, config: StreamConfig) -> None:
@@ -490,7 +490,7 @@ class JetStream(AccountWatcher):
         else:
             host.assignment, host.quota = assignment, streams.quota
             # The stream's assignment may have changed while JetStream was disabled for the account.
-            self._engine.logs.follow(assignment)
+            self._engine.logs.follow_assignment(assignment)
         streams.add_local_replica(host)
         self._groups[assignment.group] = host
         self._serve_or_mark_offline(streams, host, config)
@@ -554,8 +554,8 @@ class JetStream(AccountWatcher):
         host = streams.hosts.get(entry.name)
         if host is not None:
             host.assignment = final
-            if self._engine.logs.keeps(final, host.replica.revision):
-                self._engine.logs.follow(final)
+            if self._engine.logs.holds_replica(final, host.replica.revision):
+                self._engine.logs.follow_assignment(final)
             else:
                 self._remove_moved_replica(streams, host)
         return None
@@ -581,8 +581,8 @@ class JetStream(AccountWatcher):
         host = streams.hosts.get(assignment.name)
         if host is None:
             self._open_replica_if_needed(streams, assignment, config)
-        elif self._engine.logs.keeps(assignment, host.replica.revision):
-            self._engine.logs.follow(assignment)
+        elif self._engine.logs.holds_replica(assignment, host.replica.revision):
+            self._engine.logs.follow_assignment(assignment)
             try:
                 host.apply_assignment(assignment, reply, kind)
             except UnreadableMessage as error:  # The remaining metadata entries must still be applied.

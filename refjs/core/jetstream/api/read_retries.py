@@ -82,7 +82,7 @@ class ReadRetries:
         group = self.find_group(error)
         if group and isinstance(error, DamagedPage):
             logs = self._engine.logs
-            if not logs.replaces_index(self._hosts[group].assignment, str(error)):
+            if not logs.request_new_index(self._hosts[group].assignment, str(error)):
                 logs.failed_reads.append((group, str(error)))  # The caller is still using the stream.
         elif group:
             seqs = self._record_failure(group, str(error)).seqs
