@@ -24,6 +24,7 @@ from refjs.core.cluster.disks.storage_limits import StorageLimits
 from refjs.core.cluster.groups.group import CommitNotices, Group
 from refjs.core.cluster.groups.logs import META, ClusterLogs
 from refjs.core.cluster.groups.membership_change import MembershipProgress, Stage, reshape
+from refjs.core.cluster.groups.peer_repair import GroupRepair
 from refjs.core.cluster.groups.replica_work import Topic
 from refjs.core.cluster.groups.rules_in_force import RulesInForce, read_stored_rules
 from refjs.core.cluster.options import ClusterOptions
@@ -127,7 +128,7 @@ class Node:
         """The queued messages to other servers, apart from Raft messages and routed client messages."""
         self._roster = Roster(cluster.me, others, self._build_server_status, self._outgoing, now)
         self._logs = ClusterLogs(cluster, disk, keys or NoKeys(), self._roster, rng.split(), now, options.sizes)
-        self._logs.flow = options.flow
+        self._logs.flow, self._logs.peer_repair = options.flow, GroupRepair(self._logs)
         self._leader_queries = LeaderQueries(
             self._roster, self._outgoing, self._logs, self._answer_leader_query, self._try_admit_leader_query
         )

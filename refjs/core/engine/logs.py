@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from refjs.core.engine.fsync_gate import NO_STREAM, FsyncGate
 from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
-from refjs.core.storage.body_store import LostBodyError, UnreadableMessage
+from refjs.core.storage.body_store import LostBodyError
 from refjs.core.storage.cipher import Keyring, WrongKey
 from refjs.core.storage.codec import CorruptData
 from refjs.core.storage.disk import Disk, NotAllowed, Unreadable
@@ -24,11 +24,11 @@ from refjs.core.storage.headroom import HeadroomDisk, as_headroom_disk
 from refjs.core.types.config import StorageKind, StreamConfig
 from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.log_line import Level, LogLine
-from refjs.core.types.message import LostMessage
 from refjs.core.types.profile import Profile
 from refjs.core.types.units import Nanos
 
 if TYPE_CHECKING:
+    from refjs.core.engine.peer_repair import PeerRepair
     from refjs.core.replica.entries import GroupEntry
     from refjs.core.replica.metadata_entries import AssignStream, MetaEntry
     from refjs.core.replica.replica import Replica
@@ -51,6 +51,8 @@ class Logs(ABC):
     """The broker option of the same name."""
     failed_reads: list[tuple[str, str]]
     """The groups whose work was interrupted by a read error, each with that error. Their streams must be closed."""
+    peer_repair: PeerRepair | None = None
+    """The repair of replicas from other servers, or None on a standalone server."""
 
     @abstractmethod
     def open_meta(self) -> tuple[Log[MetaEntry], list[tuple[int, MetaEntry]]]:
@@ -68,23 +70,9 @@ class Logs(ABC):
 
         return Replica.restore(snapshot, profile, None, self.sizes)
 
-    def request_lost_message(self, assignment: AssignStream, replica: Replica, loss: LostMessage) -> bool:
-        """Report that this server cannot read a message. Return whether the other replicas are asked for it."""
-        return False
-
-    def fetch_from_peers(self, assignment: AssignStream, replica: Replica, error: UnreadableMessage) -> None:
-        """Ask the other replicas, if there are any, for a message that the disk keeps failing to read."""
-
     @abstractmethod
     def close_group(self, assignment: AssignStream) -> None:
         """Close a stream's log after a read error, as a crash would. Raise ``DiskError`` if a write fails."""
-
-    def forget_read_errors(self, group: str) -> None:
-        """Record that the reads of a stream succeed again."""
-
-    def request_new_index(self, assignment: AssignStream, damage: str) -> bool:
-        """Report that this server cannot read an index page. Return whether it is replaced without a restart."""
-        return False
 
     def defer_opening(self, assignment: AssignStream) -> None:
         """Record that this server will open a stream only after JetStream is enabled for the stream's account."""

@@ -39,7 +39,7 @@ from refjs.core.replica.entries import Adopt, GroupCodec, GroupEntry
 from refjs.core.replica.metadata_entries import AssignStream, MetadataCodec, MetaEntry
 from refjs.core.replica.replica import Replica
 from refjs.core.replica.store_opening import find_format_5_end, open_store
-from refjs.core.storage.body_store import SEGMENT_SHIFT, UnreadableMessage
+from refjs.core.storage.body_store import SEGMENT_SHIFT
 from refjs.core.storage.cipher import Keyring, WrongKey
 from refjs.core.storage.disk import Disk, DiskError, NotAllowed, Unreadable
 from refjs.core.storage.headroom import as_headroom_disk
@@ -48,7 +48,6 @@ from refjs.core.storage.store_format import MARKERS, STANDALONE_META
 from refjs.core.types.config import StorageKind, StreamConfig
 from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.log_line import Level, LogLine
-from refjs.core.types.message import LostMessage
 from refjs.core.types.plain import decode_stream_config
 from refjs.core.types.profile import Profile
 from refjs.core.types.rng import Rng
@@ -188,17 +187,6 @@ class ClusterLogs(Logs):
             self.timers.set(group.timer, None)
             self.failed_reads.append((group.name, str(error)))
 
-    def forget_read_errors(self, group: str) -> None:
-        self.unreadable.forget_group(group)
-
-    def fetch_from_peers(self, assignment: AssignStream, replica: Replica, error: UnreadableMessage) -> None:
-        group = self.groups[assignment.group]
-        if group.has_other_voters() and not group.dropped:
-            try:
-                self.start_segment_repair(group, replica, error.seq)
-            except Unreadable as failure:  # Only the leader's snapshot can replace an index page.
-                self.report_disk_error(group, failure)
-
     def _take_stream_offline(self, assignment: AssignStream, error: Exception) -> Log[GroupEntry]:
         """Take a stream offline on this server because its files are unusable, and leave the files untouched.
 
@@ -337,17 +325,6 @@ class ClusterLogs(Logs):
         pages = replica.stream.store.pages
         if pages is not None and pages.missing and group.has_other_voters():
             self.mark_damaged(group, f"{len(pages.missing)} messages are missing")
-
-    def request_lost_message(self, assignment: AssignStream, replica: Replica, loss: LostMessage) -> bool:
-        group = self.groups[assignment.group]
-        if not group.has_other_voters():
-            return False
-        self.start_segment_repair(group, replica, loss.seq)
-        return True
-
-    def request_new_index(self, assignment: AssignStream, damage: str) -> bool:
-        self.mark_damaged(self.groups[assignment.group], damage, ReplicaHealth.BROKEN)
-        return True
 
     def send(self, peer: ServerId, group: Group, topic: Topic, body: bytes) -> None:
         """Send a note to another replica of ``group``."""

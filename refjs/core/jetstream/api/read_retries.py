@@ -82,7 +82,9 @@ class ReadRetries:
         group = self.find_group(error)
         if group and isinstance(error, DamagedPage):
             logs = self._engine.logs
-            if not logs.request_new_index(self._hosts[group].assignment, str(error)):
+            if logs.peer_repair is not None:
+                logs.peer_repair.request_new_index(self._hosts[group].assignment, str(error))
+            else:
                 logs.failed_reads.append((group, str(error)))  # The caller is still using the stream.
         elif group:
             seqs = self._record_failure(group, str(error)).seqs
@@ -126,7 +128,8 @@ class ReadRetries:
                 continue
             # The resumed work has had a whole interval in which to fail again, so the log does not flap.
             del self._outages[group]
-            self._engine.logs.forget_read_errors(group)
+            if (repair := self._engine.logs.peer_repair) is not None:
+                repair.forget_read_errors(group)
             if host is not None:
                 self._engine.log(
                     Level.INFO, f"JetStream stream {host.assignment.log_label} no longer waits for the disk"
@@ -147,6 +150,7 @@ class ReadRetries:
                     message.find_loss()
             except UnreadableMessage as error:
                 self.await_message(error)
-                if self._engine.now - outage.since >= _REPAIR_DELAY and not isinstance(error, DamagedPage):
-                    self._engine.logs.fetch_from_peers(host.assignment, host.replica, error)
+                repair, is_due = self._engine.logs.peer_repair, self._engine.now - outage.since >= _REPAIR_DELAY
+                if repair is not None and is_due and not isinstance(error, DamagedPage):
+                    repair.fetch_from_peers(host.assignment, host.replica, error)
         host.resume_after_unreadable_message()

@@ -494,7 +494,8 @@ class StreamHost(ServedStream):
 
     def remove_unreadable_message(self, loss: LostMessage) -> None:
         """Log that a message cannot be read from disk, and remove the message if no replica or origin has a copy."""
-        is_requested = self.engine.logs.request_lost_message(self.assignment, self.replica, loss)
+        repair = self.engine.logs.peer_repair
+        is_requested = repair is not None and repair.request_lost_message(self.assignment, self.replica, loss)
         if not is_requested and not self._sources.take_over_lost_copy(loss):
             self.engine.log(Level.ERROR, f"JetStream stream '{self.account.name} > {self.name}': {loss}")
             self.propose(MessageLost(loss.seq, self.timestamp(), rules=self.engine.cluster_view.rules))
