@@ -176,7 +176,7 @@ class GroupedClusterView(ClusterView):
         refused = self._check_max_bytes_increase(assignment, wanted)
         if refused is not None or has_same_placement(decode_stream_config(assignment.config), wanted):
             return refused
-        chosen = self._logs.choose_servers(wanted, self._servers_to_keep_after_update(assignment, wanted))
+        chosen = self._logs.placement.choose_servers(wanted, self._servers_to_keep_after_update(assignment, wanted))
         return chosen if isinstance(chosen, ApiError) and not _only_drops_placement(assignment, wanted) else None
 
     def _check_max_bytes_increase(self, assignment: AssignStream, wanted: StreamConfig) -> ApiError | None:
@@ -205,7 +205,7 @@ class GroupedClusterView(ClusterView):
             return []
         leader = self.leader_of(assignment)
         keep = sorted(self._servers_to_keep_after_update(assignment, wanted), key=lambda peer: peer != leader)
-        chosen = self._logs.choose_servers(wanted, keep)
+        chosen = self._logs.placement.choose_servers(wanted, keep)
         if isinstance(chosen, ApiError):
             return assignment.peers if _only_drops_placement(assignment, wanted) else []
         return assignment.peers if sorted(chosen) == sorted(assignment.peers) else chosen

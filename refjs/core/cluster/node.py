@@ -25,6 +25,7 @@ from refjs.core.cluster.groups.group import CommitNotices, Group
 from refjs.core.cluster.groups.logs import META, ClusterLogs
 from refjs.core.cluster.groups.membership_change import MembershipProgress, Stage, reshape
 from refjs.core.cluster.groups.peer_repair import GroupRepair
+from refjs.core.cluster.groups.replica_placement import ClusterPlacement
 from refjs.core.cluster.groups.replica_work import Topic
 from refjs.core.cluster.groups.rules_in_force import RulesInForce, read_stored_rules
 from refjs.core.cluster.options import ClusterOptions
@@ -128,7 +129,7 @@ class Node:
         """The queued messages to other servers, apart from Raft messages and routed client messages."""
         self._roster = Roster(cluster.me, others, self._build_server_status, self._outgoing, now)
         self._logs = ClusterLogs(cluster, disk, keys or NoKeys(), self._roster, rng.split(), now, options.sizes)
-        self._logs.flow, self._logs.peer_repair = options.flow, GroupRepair(self._logs)
+        placement = self._complete_logs(options)
         self._leader_queries = LeaderQueries(
             self._roster, self._outgoing, self._logs, self._answer_leader_query, self._try_admit_leader_query
         )
@@ -136,7 +137,7 @@ class Node:
         self._cluster_view = GroupedClusterView(
             options, self._logs, self._roster, self._leader_queries, self._begin_handover
         )
-        self._membership_manager = MembershipManager(self._logs, self._roster, self._cluster_view)
+        self._membership_manager = MembershipManager(self._logs, placement, self._roster, self._cluster_view)
         self._rules_in_force = RulesInForce(self._cluster_view, self._roster)
         self.broker = Broker(
             options,
@@ -175,6 +176,12 @@ class Node:
         self._lagging: list[Group] = []
         """The Raft groups that have more committed entries than one call to ``step`` can apply."""
         self._commit_notices = CommitNotices()
+
+    def _complete_logs(self, options: BrokerOptions) -> ClusterPlacement:
+        """Give the logs the parts that only a running member needs, and return their placement."""
+        logs, placement = self._logs, ClusterPlacement(self.cluster, self._logs, self._roster)
+        logs.flow, logs.peer_repair, logs.placement = options.flow, GroupRepair(logs), placement
+        return placement
 
     def _create_handovers(self) -> Handovers:
         self.broker.engine.flow.is_input_held = lambda: self._handovers.is_active

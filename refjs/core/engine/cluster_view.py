@@ -1,14 +1,15 @@
-"""The interface through which the JetStream API inspects and changes the cluster (CLU).
+"""The interfaces through which the JetStream API inspects and changes the cluster (CLU).
 
 Each ``ClusterView`` method either answers immediately from local state or delivers its result later through a callback.
 ``SingleServer`` implements ``ClusterView`` for a standalone server, so most services do not need to know whether the
 server is clustered. The few services that check ``is_standalone`` have a comment that explains why.
+``ReplicaPlacement`` and ``LocalPlacement`` do the same for the choice of a stream's servers.
 """
 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, final
 
 from refjs.core.errors import table
@@ -227,3 +228,57 @@ class SingleServer(ClusterView):
 
     def dismiss(self, server: str, done: Callable[[], None]) -> ApiError:
         return table.CLUSTER_REQUIRED
+
+
+class ReplicaPlacement(ABC):
+    """Chooses the servers for streams, and knows which streams have a replica on this server."""
+
+    @abstractmethod
+    def choose_servers(
+        self, config: StreamConfig, keep: list[str], without: Sequence[str] = (), beside: Sequence[str] = ()
+    ) -> list[str] | ApiError:
+        """Choose the servers for a stream, or return an error if too few servers are suitable.
+
+        Servers in ``keep`` are preferred, and servers in ``without`` are excluded. ``beside`` lists the servers that
+        will hold the stream in addition to the chosen servers.
+        """
+
+    @abstractmethod
+    def count_assignment(self, assignment: AssignStream, delta: int) -> None:
+        """Record that a stream was assigned to its servers (``delta`` is +1) or removed from them (-1)."""
+
+    @abstractmethod
+    def holds_replica(self, assignment: AssignStream, adopted: int | None = None) -> bool:
+        """Return whether this server holds a replica of the stream.
+
+        This method also returns True if the stream's log shows that ``assignment`` is out of date. A stream assignment
+        is out of date if the stream's log was created in, or has ``adopted``, a later revision of the assignment. A
+        server that has no log for the stream cannot detect an outdated assignment.
+        """
+
+    @abstractmethod
+    def has_earlier_replica(self, assignment: AssignStream) -> bool:
+        """Return whether this server's disk still holds a replica of the stream from an earlier stream assignment."""
+
+
+@final
+class LocalPlacement(ReplicaPlacement):
+    """The placement of a standalone server, which holds every stream."""
+
+    def __init__(self, server_name: str, clear_unassigned_mark: Callable[[str], None]) -> None:
+        self._server_name = server_name
+        self._clear_unassigned_mark = clear_unassigned_mark
+
+    def choose_servers(
+        self, config: StreamConfig, keep: list[str], without: Sequence[str] = (), beside: Sequence[str] = ()
+    ) -> list[str] | ApiError:
+        return [self._server_name] if config.num_replicas <= 1 else table.STREAM_REPLICAS_NOT_SUPPORTED
+
+    def count_assignment(self, assignment: AssignStream, delta: int) -> None:
+        self._clear_unassigned_mark(assignment.group)
+
+    def holds_replica(self, assignment: AssignStream, adopted: int | None = None) -> bool:
+        return True
+
+    def has_earlier_replica(self, assignment: AssignStream) -> bool:
+        return False

@@ -13,8 +13,8 @@ from collections.abc import Container, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from refjs.core.engine.cluster_view import LocalPlacement, ReplicaPlacement
 from refjs.core.engine.fsync_gate import NO_STREAM, FsyncGate
-from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
 from refjs.core.storage.body_store import LostBodyError
 from refjs.core.storage.cipher import Keyring, WrongKey
@@ -51,6 +51,8 @@ class Logs(ABC):
     """The broker option of the same name."""
     failed_reads: list[tuple[str, str]]
     """The groups whose work was interrupted by a read error, each with that error. Their streams must be closed."""
+    placement: ReplicaPlacement
+    """The choice of servers for the streams of these logs."""
     peer_repair: PeerRepair | None = None
     """The repair of replicas from other servers, or None on a standalone server."""
 
@@ -94,10 +96,6 @@ class Logs(ABC):
         """Return an error if ``entry`` would update or delete a stream that belongs to another metadata log."""
         return None
 
-    def has_earlier_replica(self, assignment: AssignStream) -> bool:
-        """Return whether this server's disk still holds a replica of the stream from an earlier stream assignment."""
-        return False
-
     def drop_deleted_groups(self, known: set[str]) -> None:
         """Delete the logs of streams that were deleted while this server was down.
 
@@ -109,31 +107,8 @@ class Logs(ABC):
         """Delete the log of a deleted stream."""
 
     @abstractmethod
-    def choose_servers(
-        self, config: StreamConfig, keep: list[str], without: Sequence[str] = (), beside: Sequence[str] = ()
-    ) -> list[str] | ApiError:
-        """Choose the servers for a stream, or return an error if too few servers are suitable.
-
-        Servers in ``keep`` are preferred, and servers in ``without`` are excluded. ``beside`` lists the servers that
-        will hold the stream in addition to the chosen servers.
-        """
-
-    @abstractmethod
-    def count_assignment(self, assignment: AssignStream, delta: int) -> None:
-        """Record that a stream was assigned to its servers (``delta`` is +1) or removed from them (-1)."""
-
-    @abstractmethod
     def follow_assignment(self, assignment: AssignStream) -> None:
         """Start changing the membership of a local stream's Raft group to match the stream's new ``assignment``."""
-
-    @abstractmethod
-    def holds_replica(self, assignment: AssignStream, adopted: int | None = None) -> bool:
-        """Return whether this server holds a replica of the stream.
-
-        This method also returns True if the stream's log shows that ``assignment`` is out of date. A stream assignment
-        is out of date if the stream's log was created in, or has ``adopted``, a later revision of the assignment. A
-        server that has no log for the stream cannot detect an outdated assignment.
-        """
 
     @abstractmethod
     def take_lines(self) -> list[LogLine]:
@@ -196,6 +171,7 @@ class LocalLogs(Logs):
         """The groups that the metadata log creates and later deletes, if the disk was low on space at startup."""
         self._keys = keys
         self._server_name = server_name
+        self.placement = LocalPlacement(server_name, self._clear_unassigned_mark)
         self._lines: list[LogLine] = []
         self._streams: dict[str, StreamLog] = {}
         self._touched: list[StreamLog] = []
@@ -405,19 +381,8 @@ class LocalLogs(Logs):
         for log in self._streams.values():
             log.end()
 
-    def choose_servers(
-        self, config: StreamConfig, keep: list[str], without: Sequence[str] = (), beside: Sequence[str] = ()
-    ) -> list[str] | ApiError:
-        return [self._server_name] if config.num_replicas <= 1 else table.STREAM_REPLICAS_NOT_SUPPORTED
-
-    def count_assignment(self, assignment: AssignStream, delta: int) -> None:
-        self._clear_unassigned_mark(assignment.group)
-
     def follow_assignment(self, assignment: AssignStream) -> None:
         """Do nothing, because a standalone server has no membership to change."""
-
-    def holds_replica(self, assignment: AssignStream, adopted: int | None = None) -> bool:
-        return True
 
     def take_lines(self) -> list[LogLine]:
         for name in self._emptied.values():

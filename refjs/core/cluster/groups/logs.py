@@ -4,7 +4,6 @@ The Raft logs of replicated memory streams are also stored on disk. If such a lo
 server could vote with an empty log and lose acknowledged messages. For a single replica, see ``memory_streams``.
 """
 
-from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -20,14 +19,12 @@ from refjs.core.cluster.groups.replica_work import IN_PARTS, Topic
 from refjs.core.cluster.groups.unreadable_replicas import UnreadableReplicas
 from refjs.core.cluster.groups.waiting_founders import WaitingFounders
 from refjs.core.cluster.options import ClusterOptions
-from refjs.core.cluster.placement import Candidate, choose, unique_tag_of
 from refjs.core.cluster.routes.messages import GroupMessage, ReplicaNote
 from refjs.core.cluster.routes.roster import Roster
 from refjs.core.engine.jobs import walk_values
 from refjs.core.engine.logs import Logs, build_unreadable_log, stream_open_error_text
 from refjs.core.engine.options import FlowLimits
 from refjs.core.engine.timers import Timers
-from refjs.core.errors.table import ApiError
 from refjs.core.raft.config import RaftConfig
 from refjs.core.raft.durable_state import DiskStore
 from refjs.core.raft.election_hints import campaign_now, campaign_soon
@@ -48,7 +45,6 @@ from refjs.core.storage.store_format import MARKERS, STANDALONE_META
 from refjs.core.types.config import StorageKind, StreamConfig
 from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.log_line import Level, LogLine
-from refjs.core.types.plain import decode_stream_config
 from refjs.core.types.profile import Profile
 from refjs.core.types.rng import Rng
 from refjs.core.types.steps import Steps, finish
@@ -111,13 +107,6 @@ class ClusterLogs(Logs):
         """The other servers that are cut off from the meta leader together with this server.
 
         The ``left_out`` set is empty unless this server has no meta leader while other servers report one.
-        """
-        self._kept: dict[ServerId, tuple[int, int]] = {}
-        """For each server, the total number of streams that it holds and the number of those that are replicated."""
-        self.short: dict[str, list[ServerId]] = {}
-        """The Raft groups of under-replicated streams, each with the servers that the stream was removed from.
-
-        Only removals that this server has applied since it started are recorded.
         """
         self.meta_compacted_at: Nanos = 0
         """The time at which this server last compacted the meta log, or 0 if it has not done so since it started."""
@@ -206,7 +195,7 @@ class ClusterLogs(Logs):
             with suppress(Unreadable):  # this read checks only the permissions
                 self._disk.read_part(name, 0, 1)
         if not files:
-            self._disk.replace(_joined_marker_file(assignment), b"%d" % assignment.revision)
+            self._disk.replace(joined_marker_file(assignment), b"%d" % assignment.revision)
         servers = _to_server_ids(assignment.initial_members) if is_initial_member else []
         is_new = is_initial_member and not files and self._is_new_stream(assignment)
         is_memory = config.storage is StorageKind.MEMORY
@@ -625,7 +614,7 @@ class ClusterLogs(Logs):
 
     def placement_revision(self, assignment: AssignStream) -> int:
         """Return the revision of the assignment that placed the stream on this server, or 0 if there is none."""
-        return self._read_revision_file(assignment.group, _joined_marker_file(assignment))
+        return self._read_revision_file(assignment.group, joined_marker_file(assignment))
 
     def _read_revision_file(self, group: str, name: str) -> int:
         """Return the revision number stored in the file ``name``: 0 if the file is missing, 1 if it is damaged."""
@@ -636,59 +625,6 @@ class ClusterLogs(Logs):
                 raise
             return 1
         return int(data) if data.isdigit() else 1
-
-    def choose_servers(
-        self, config: StreamConfig, keep: list[str], without: Sequence[str] = (), beside: Sequence[str] = ()
-    ) -> list[str] | ApiError:
-        spread, everybody = self._options.spread, self._placement_candidates()
-        taken = [unique_tag_of(each, spread) for each in everybody if each.server in beside]
-        return choose(config, [each for each in everybody if each.server not in without], keep, spread, taken)
-
-    def _placement_candidates(self) -> list[Candidate]:
-        """Return the cluster's members as candidates for stream placement."""
-        candidates = []
-        for server in self.groups[META].raft.members.everybody():
-            kept, replicated = self._kept.get(server, (0, 0))
-            online = self._roster.is_staying(server, self.now)
-            candidates.append(Candidate(server, self._roster.status(server), online, kept, replicated))
-        return candidates
-
-    def count_assignment(self, assignment: AssignStream, delta: int) -> None:
-        """Update the number of streams that each server holds."""
-        shared = delta if len(assignment.peers) > 1 else 0
-        for peer in map(ServerId, assignment.peers):
-            kept, replicated = self._kept.get(peer, (0, 0))
-            self._kept[peer] = kept + delta, replicated + shared
-        if delta > 0 and assignment.revision > 1:  # a new stream always has all of its configured replicas
-            self._track_under_replicated(assignment)
-
-    def _track_under_replicated(self, assignment: AssignStream) -> None:
-        if len(assignment.peers) >= decode_stream_config(assignment.config).num_replicas:
-            self.short.pop(assignment.group, None)
-            return
-        members, before = self.groups[META].raft.members.everybody(), self.short.get(assignment.group, [])
-        had_it = [*before, *_to_server_ids(assignment.replica_servers())]
-        self.short[assignment.group] = [each for each in members if each in had_it and each not in assignment.peers]
-
-    def has_earlier_replica(self, assignment: AssignStream) -> bool:
-        with suppress(NotAllowed, Unreadable):  # ignore the file if it cannot be read
-            since = self._disk.read(_joined_marker_file(assignment)) if assignment.revision > 1 else b""
-            return since.isdigit() and int(since) < assignment.revision
-        return False
-
-    def holds_replica(self, assignment: AssignStream, adopted: int | None = None) -> bool:
-        if self._options.me in assignment.replica_servers():
-            return True
-        group = self.groups.get(assignment.group)
-        if adopted is None or group is None:
-            return False
-        try:
-            placed = self.placement_revision(assignment)
-        except Unreadable:  # The file may show that the assignment is out of date.
-            return True
-        return assignment.should_server_keep_replica(
-            self._options.me, max(adopted, last_unapplied_revision(group), placed)
-        )
 
 
 def last_unapplied_revision(group: Group) -> int:
@@ -709,7 +645,7 @@ def _is_snapshot_offer(message: Message) -> bool:
     return isinstance(message, InstallSnapshot) and message.parts == 1 and message.snapshot.data == IN_PARTS
 
 
-def _joined_marker_file(assignment: AssignStream) -> str:
+def joined_marker_file(assignment: AssignStream) -> str:
     """Return the name of the file that records which assignment revision placed the stream on this server."""
     return f"{assignment.group}/since"
 

@@ -6,6 +6,7 @@ from typing import Final, final
 from refjs.core.cluster.groups.group import Group
 from refjs.core.cluster.groups.logs import META, ClusterLogs
 from refjs.core.cluster.groups.membership_change import reshape
+from refjs.core.cluster.groups.replica_placement import ClusterPlacement
 from refjs.core.cluster.routes.messages import GroupAbandoned, GroupMembersFinal
 from refjs.core.cluster.routes.roster import Roster
 from refjs.core.engine.cluster_view import ClusterView
@@ -31,9 +32,10 @@ class MembershipManager:
     On a server that is not the meta leader, the membership manager only tracks which servers were removed.
     """
 
-    def __init__(self, logs: ClusterLogs, roster: Roster, view: ClusterView) -> None:
+    def __init__(self, logs: ClusterLogs, placement: ClusterPlacement, roster: Roster, view: ClusterView) -> None:
         self._view = view
         self._logs = logs
+        self._placement = placement
         self._roster = roster
         self._members: dict[ServerId, None] = {}
         self._removed: dict[ServerId, Nanos] = {}
@@ -45,7 +47,7 @@ class MembershipManager:
         self._detect_and_drop_removed_servers(meta, self._logs.now)
         yield from self._prune_under_replicated(jetstream)
         # If an account has no JetStream on this server, its under-replicated streams are not tracked in ``short``.
-        if meta.raft.leads() and (self._logs.short or jetstream.unserved_stream_assignments()):
+        if meta.raft.leads() and (self._placement.short or jetstream.unserved_stream_assignments()):
             for known in jetstream.walk_assignments():
                 self._complete(jetstream, known, self._logs.now)
                 yield 1
@@ -70,7 +72,7 @@ class MembershipManager:
         (CLU-CHG-007). A stream without a quorum gets no replica, which could not catch up and would only make its
         server unhealthy.
         """
-        short = self._logs.short
+        short = self._placement.short
         if known.move is not None or (known.group not in short and known.account in jetstream.streams):
             return
         if 2 * sum([self._roster.is_online(ServerId(each), now) for each in known.peers]) > len(known.peers):
@@ -87,12 +89,14 @@ class MembershipManager:
         config = decode_stream_config(known.config)
         if len(known.peers) >= config.num_replicas:
             return []
-        chosen = self._logs.choose_servers(replace(config, num_replicas=len(known.peers) + 1), known.peers, without)
+        chosen = self._placement.choose_servers(
+            replace(config, num_replicas=len(known.peers) + 1), known.peers, without
+        )
         return [] if isinstance(chosen, ApiError) or any(peer not in chosen for peer in known.peers) else chosen
 
     def _prune_under_replicated(self, jetstream: JetStream) -> Steps[None]:
         """Drop deleted streams and former cluster members from the record of under-replicated streams."""
-        short = self._logs.short
+        short = self._placement.short
         deleted = dict.fromkeys(short)
         for known in jetstream.walk_assignments() if short else ():
             deleted.pop(known.group, None)
@@ -165,7 +169,7 @@ class MembershipManager:
             jetstream.propose(make_move_entry(known, known.config, self._choose_replacement_peers(known, left), now))
 
     def _choose_replacement_peers(self, assignment: AssignStream, left: list[str]) -> list[str]:
-        chosen = self._logs.choose_servers(decode_stream_config(assignment.config), left)
+        chosen = self._placement.choose_servers(decode_stream_config(assignment.config), left)
         return left if isinstance(chosen, ApiError) else chosen
 
     def record_change_complete(self, jetstream: JetStream, message: GroupMembersFinal) -> None:

@@ -92,7 +92,7 @@ class BackupApi:
     def _assign_stream_for_restore(self, request: ApiRequest, config: StreamConfig, upload: Upload) -> None:
         """Assign the stream to a new Raft group, whose leader receives the backup from the client (STR-RST-004)."""
         streams, engine = self._streams, self._engine
-        chosen = engine.logs.choose_servers(config, [])
+        chosen = engine.logs.placement.choose_servers(config, [])
         if isinstance(chosen, ApiError):
             request.reply_with_error(chosen)
             return

@@ -64,7 +64,7 @@ class ClusterApi:
     def _propose_peer_replacement(self, request: ApiRequest, known: AssignStream, gone: str) -> None:
         config = decode_stream_config(known.config)
         left = [peer for peer in known.peers if peer != gone]
-        chosen = self._engine.logs.choose_servers(config, left, without=(gone,))
+        chosen = self._engine.logs.placement.choose_servers(config, left, without=(gone,))
         if isinstance(chosen, ApiError):
             request.reply_with_error(table.PEER_REMAP)
         else:

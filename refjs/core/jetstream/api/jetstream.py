@@ -202,7 +202,7 @@ class JetStream(AccountWatcher):
         self._retry_oversized_limits()
         self._services.pop(account.name).close()
         for assignment in streams.assignments.values():
-            self._engine.logs.count_assignment(assignment, -1)
+            self._engine.logs.placement.count_assignment(assignment, -1)
             self._register_unserved_stream(assignment)
         for host in streams.hosts.values():
             self._asleep[host.assignment.group] = self._groups.pop(host.assignment.group)
@@ -420,7 +420,7 @@ class JetStream(AccountWatcher):
     def _remove_moved_unserved_replica(self, assignment: AssignStream) -> None:
         """Remove the local replica of a stored but unserved stream if the stream has moved to other servers."""
         host = self._asleep.get(assignment.group)
-        if host is not None and not self._engine.logs.holds_replica(assignment, host.replica.revision):
+        if host is not None and not self._engine.logs.placement.holds_replica(assignment, host.replica.revision):
             del self._asleep[assignment.group]
             host.remove_local_replica()
 
@@ -463,7 +463,7 @@ class JetStream(AccountWatcher):
         if streams.overlaps(config):
             return table.STREAM_SUBJECT_OVERLAP
         streams.record_assignment(entry, config)
-        self._engine.logs.count_assignment(entry, 1)
+        self._engine.logs.placement.count_assignment(entry, 1)
         self._open_replica_if_needed(streams, entry, config)
         return None
 
@@ -474,10 +474,10 @@ class JetStream(AccountWatcher):
         assignment is out of date.
         """
         logs = self._engine.logs
-        if logs.holds_replica(assignment) or logs.has_earlier_replica(assignment):
+        if logs.placement.holds_replica(assignment) or logs.placement.has_earlier_replica(assignment):
             self._host_replica(streams, assignment, config)
             host = streams.hosts.get(assignment.name)
-            if host is not None and not logs.holds_replica(assignment, host.replica.revision):
+            if host is not None and not logs.placement.holds_replica(assignment, host.replica.revision):
                 self._remove_moved_replica(streams, host)
 
     def _host_replica(self, streams: AccountStreams, assignment: AssignStream, config: StreamConfig) -> None:
@@ -554,7 +554,7 @@ class JetStream(AccountWatcher):
         host = streams.hosts.get(entry.name)
         if host is not None:
             host.assignment = final
-            if self._engine.logs.holds_replica(final, host.replica.revision):
+            if self._engine.logs.placement.holds_replica(final, host.replica.revision):
                 self._engine.logs.follow_assignment(final)
             else:
                 self._remove_moved_replica(streams, host)
@@ -575,13 +575,13 @@ class JetStream(AccountWatcher):
         ``kind`` is the type of the API response if a client updated the stream. ``kind`` is an empty string if a client
         repeated the request that created the stream.
         """
-        self._engine.logs.count_assignment(streams.assignments[assignment.name], -1)
-        self._engine.logs.count_assignment(assignment, 1)
+        self._engine.logs.placement.count_assignment(streams.assignments[assignment.name], -1)
+        self._engine.logs.placement.count_assignment(assignment, 1)
         streams.record_assignment(assignment, config)
         host = streams.hosts.get(assignment.name)
         if host is None:
             self._open_replica_if_needed(streams, assignment, config)
-        elif self._engine.logs.holds_replica(assignment, host.replica.revision):
+        elif self._engine.logs.placement.holds_replica(assignment, host.replica.revision):
             self._engine.logs.follow_assignment(assignment)
             try:
                 host.apply_assignment(assignment, reply, kind)
@@ -597,7 +597,7 @@ class JetStream(AccountWatcher):
         if known is None or not entry.is_for_same_stream(known):
             return table.STREAM_NOT_FOUND
         streams.remove(entry.name)
-        self._engine.logs.count_assignment(known, -1)
+        self._engine.logs.placement.count_assignment(known, -1)
         host = streams.pop_local_replica(entry.name)
         if host is not None:
             del self._groups[host.assignment.group]

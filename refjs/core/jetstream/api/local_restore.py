@@ -44,7 +44,10 @@ class LocalRestore(RestoreTarget):
         """Return the host of the stream being restored, creating the host and its log on first use."""
         if self._host is None:
             engine, streams, config = self._engine, self._streams, self._config
-            group, peers = streams.new_group_name(config.name, engine.rng), engine.logs.choose_servers(config, [])
+            group, peers = (
+                streams.new_group_name(config.name, engine.rng),
+                engine.logs.placement.choose_servers(config, []),
+            )
             # If the stream cannot be placed on this server, ``check_can_create`` reports the error when the upload
             # ends.
             servers = [] if isinstance(peers, ApiError) else peers
@@ -63,7 +66,7 @@ class LocalRestore(RestoreTarget):
             return table.STREAM_RESTORE.filled(fault)
         refused = streams.quota.check_new_stream(config)
         if refused is None:
-            chosen = self._engine.logs.choose_servers(config, [])
+            chosen = self._engine.logs.placement.choose_servers(config, [])
             refused = chosen if isinstance(chosen, ApiError) else None
         if refused is None and streams.overlaps(config):
             refused = table.STREAM_SUBJECT_OVERLAP

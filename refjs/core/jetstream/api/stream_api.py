@@ -188,7 +188,7 @@ class StreamApi:
 
     def _check_enough_peers(self, config: StreamConfig) -> ApiError | None:
         """Return an error if there are too few suitable servers for the requested number of replicas."""
-        chosen = self._engine.logs.choose_servers(config, [])
+        chosen = self._engine.logs.placement.choose_servers(config, [])
         return chosen if isinstance(chosen, ApiError) else None
 
     def _propose_assignment(self, request: ApiRequest, config: StreamConfig, known: AssignStream | None) -> None:
@@ -205,7 +205,7 @@ class StreamApi:
             if update and not self._engine.cluster_view.is_standalone:
                 entry.basis = known.revision
         else:
-            chosen = self._engine.logs.choose_servers(config, [])
+            chosen = self._engine.logs.placement.choose_servers(config, [])
             assert not isinstance(chosen, ApiError), (
                 "the placement must have been validated before the stream is assigned"
             )

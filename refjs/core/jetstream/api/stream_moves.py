@@ -123,10 +123,10 @@ class StreamMoves:
         left = [peer for peer in known.peers if peer != server]
         leaves = [] if known.move is None else [peer for peer in known.move.origin if peer not in known.peers]
         config = decode_stream_config(known.config)
-        chosen = self._engine.logs.choose_servers(config, left, without=(server, *leaves))
+        chosen = self._engine.logs.placement.choose_servers(config, left, without=(server, *leaves))
         # If no other server is suitable, reuse a server that the stream is moving away from.
         if isinstance(chosen, ApiError):
-            chosen = self._engine.logs.choose_servers(config, left, without=(server,))
+            chosen = self._engine.logs.placement.choose_servers(config, left, without=(server,))
         peers = left if isinstance(chosen, ApiError) else chosen
 
         def done(refused: ApiError | None) -> None:
@@ -146,7 +146,7 @@ class StreamMoves:
         if refused := _check_can_start_move(known, self._cluster_view):
             return refused
         left = [peer for peer in known.peers if peer != gone]
-        chosen = self._engine.logs.choose_servers(
+        chosen = self._engine.logs.placement.choose_servers(
             _build_config_for_extra_peer(config, asked.tags), [], without=known.peers, beside=left
         )
         if isinstance(chosen, ApiError):
