@@ -50,6 +50,7 @@ CENTRAL: Final = (
     "refjs.core.raft.leader",
     "refjs.core.raft.follower",
     "refjs.core.raft.state",
+    "refjs.core.raft.deviations",
     "refjs.core.storage.segments",
     "refjs.core.storage.segment_usage",
 )

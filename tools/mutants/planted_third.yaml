@@ -17,9 +17,9 @@
   story: A voter accepts a candidate whose log is longer than its own, although the log ends in an older term.
   module: refjs.core.raft.election
   function: _at_least_as_good
-  sound: return (request.last_term, request.last_index) >= max(state.memory_log.end, state.catch_up_target)
+  sound: return (request.last_term, request.last_index) >= state.find_required_log_end()
   faulty: |-
-    term, index = max(state.memory_log.end, state.catch_up_target)
+    term, index = state.find_required_log_end()
         return request.last_term > term or request.last_index >= index
 # A server needs a meta snapshot, and the network loses a chunk. The server never catches up while that leader stays in
 # office. If another server then fails, stream creation stalls.

@@ -8,6 +8,7 @@ and "the thesis" is Ongaro's dissertation.
 - ``config`` defines the settings of a group.
 - ``state`` holds the per-server state from Figure 2 of the paper.
 - ``election``, ``leader`` and ``follower`` implement the rules that change the state.
+- ``deviations`` breaks single rules on purpose, for imitated releases and for model checkers.
 - ``quorum`` tracks the group's membership and quorum size.
 - ``outbox`` holds each message back until the state that the message depends on is durable.
 - ``durable_state`` stores the persistent state through the ``Disk`` interface.

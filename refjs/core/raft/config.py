@@ -20,6 +20,8 @@ class RaftRules:
     run. The simulator models each nats-server release as a set of ``RaftRules`` switches
     (``sim.deployments.profiles``). The model checker explores the effect of each switch. Other injected bugs need no
     switch, because ``tools.mutants`` replaces a core function for the whole process.
+
+    The module ``deviations`` implements every switch but ``guard_empty_votes``, which is safe and which clusters use.
     """
 
     vote_before_sync: bool = False

@@ -77,7 +77,7 @@ def on_request_vote(state: State, request: RequestVote) -> None:
     if is_new_term and not granted and (soon := state.config.counter_campaign):
         state.election_at = state.now + state.rng.between(soon // 8, soon)
     # Granting a real vote stores the vote and restarts the election timer, whereas granting a pre-vote does neither.
-    # The vote response is not sent until the vote is durable, unless the unsafe switch `vote_before_sync` is on.
+    # The vote response is not sent until the vote is durable.
     if granted and not request.pre:
         if state.hard_state.vote != request.source:
             state.set_hard_state(HardState(state.term, request.source, state.hard_state.fence))
@@ -121,20 +121,16 @@ def _has_active_leader(state: State) -> bool:
 
 def _should_grant_vote(state: State, request: RequestVote) -> bool:
     """Return whether this server grants the vote or pre-vote (the RequestVote rules in Figure 2 of the paper)."""
-    rules = state.config.rules
     # Reject a candidate whose term is stale (paper, 5.1). Reject every candidate if this server has lost log entries
     # and cannot know which ones.
     if request.term < state.term or not _can_vote(state):
         return False
     # A server votes for at most one candidate per term (paper, 5.2). This server can grant its vote if it has not voted
     # in the current term, or if it has already voted for the same candidate. A pre-vote is not binding, so a server can
-    # grant a pre-vote even after it has voted. The unsafe switch `double_vote` allows a second vote, so two candidates
-    # can win the same term, which violates Election Safety.
-    free = request.pre or state.hard_state.vote in (NOBODY, request.source) or rules.double_vote
-    # The candidate's log must be at least as up to date as this server's log (paper, 5.4.1). The unsafe switch
-    # `blind_vote` skips the log comparison, so a candidate that lacks committed entries can win, which violates Leader
-    # Completeness.
-    return free and (rules.blind_vote or _at_least_as_good(state, request))
+    # grant a pre-vote even after it has voted.
+    free = request.pre or state.is_vote_available(request.source)
+    # The candidate's log must be at least as up to date as this server's log (paper, 5.4.1).
+    return free and _at_least_as_good(state, request)
 
 
 def _can_vote(state: State) -> bool:
@@ -159,7 +155,7 @@ def _at_least_as_good(state: State, request: RequestVote) -> bool:
     date. If this server is catching up after a disk loss, the candidate's log must also reach the index that this
     server is catching up to.
     """
-    return (request.last_term, request.last_index) >= max(state.memory_log.end, state.catch_up_target)
+    return (request.last_term, request.last_index) >= state.find_required_log_end()
 
 
 def on_vote_reply(state: State, reply: VoteReply) -> None:

@@ -46,7 +46,7 @@ def append_log_entry(state: State, kind: EntryKind, data: bytes) -> int:
     state.write(Entry(index, state.term, kind, data))
     if kind is EntryKind.PEERS:
         _sync_progress_with_members(state)
-    if state.config.rules.ack_before_sync:  # normally, a new entry can commit only after an fsync
+    if state.acknowledged >= index:  # otherwise, the fsync of the entry advances the commit index
         advance_commit(state)
     return index
 
@@ -286,7 +286,7 @@ def advance_commit(state: State) -> None:
     index = stored[-state.members.quorum]
     if index <= state.commit:
         return
-    if state.memory_log.term_at(index) == state.term or state.config.rules.count_old_terms:
+    if state.may_commit_by_counting(index):
         state.commit = index
         if state.members.last_change <= index and state.config.me not in state.members.peers:
             state.follow(state.term, NOBODY)  # the leader's own removal has committed, so it steps down

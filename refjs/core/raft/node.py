@@ -13,6 +13,7 @@ A disk error halts the server. A halted server stops sending and processing mess
 from typing import assert_never, final
 
 from refjs.core.raft.config import RaftConfig
+from refjs.core.raft.deviations import create_state
 from refjs.core.raft.durable_state import NOBODY, Recovered, Store
 from refjs.core.raft.election import (
     campaign,
@@ -54,7 +55,6 @@ from refjs.core.raft.messages import (
     VoteReply,
 )
 from refjs.core.raft.outbox import Ready
-from refjs.core.raft.quorum import is_single_voter_change
 from refjs.core.raft.state import Role, State
 from refjs.core.storage.disk import DiskError
 from refjs.core.types.rng import Rng
@@ -74,7 +74,7 @@ class Raft:
     @classmethod
     def start(cls, config: RaftConfig, store: Store, recovered: Recovered, rng: Rng, now: Nanos) -> Raft:
         """Create a server that resumes from the state ``recovered`` from its store."""
-        raft = Raft(State(config, store, recovered, rng, now))
+        raft = Raft(create_state(config, store, recovered, rng, now))
         try:
             _init_store_and_fence_if_damaged(raft.state, recovered)
         except DiskError as error:
@@ -195,10 +195,8 @@ class Raft:
         if more than one voter would be added or removed.
         """
         state = self.state
-        pending = state.members.last_change > state.commit
         members = Members(tuple(sorted(peers)), tuple(sorted(learners)))
-        safe = not pending and is_single_voter_change(state.members.now, members)
-        if self.halted or not self.leads() or not (safe or state.config.rules.hasty_changes):
+        if self.halted or not self.leads() or not state.may_change_members(members):
             return 0
         try:
             return append_log_entry(state, EntryKind.PEERS, encode_members(members))
@@ -361,19 +359,15 @@ def _init_store_and_fence_if_damaged(state: State, recovered: Recovered) -> None
     A restarted server always waits for an fsync before it takes part in the Raft protocol. The data that a restarted
     process reads may exist only in the page cache, where a power failure could still destroy it.
     """
-    rules = state.config.rules
     if recovered.fresh:
         state.store.create(is_new_group=recovered.is_new_group)
     elif recovered.hard_state_lost:
         state.fence_off_for_good()
-    # A server that is still in term 0 has never voted or acknowledged an entry, so damage to its log need not restrict
-    # its voting.
-    elif recovered.damage and (state.term == 0 or rules.vote_with_hole):
-        state.store.truncate_from(state.memory_log.last_index + 1)
-    elif recovered.damage:
+    elif recovered.damage and state.must_fence_after_damage():
         state.fence_off()
-    if not rules.vote_before_sync:
-        state.opening_ticket = state.outbox.ticket()
+    elif recovered.damage:
+        state.store.truncate_from(state.memory_log.last_index + 1)
+    state.opening_ticket = state.request_hard_state_sync()
 
 
 def _truncate_entries_to_byte_limit(entries: list[Entry], bytes_max: int) -> list[Entry]:

@@ -1,10 +1,10 @@
 """The state of one Raft server (Figure 2 of the Raft paper) and the basic operations on that state.
 
-Raft's rules are functions on this state, defined in the ``election``, ``leader`` and ``follower`` modules.
+Raft's rules are functions on this state, defined in the ``election``, ``leader`` and ``follower`` modules. The only
+subclass of ``State`` is in ``deviations``.
 """
 
 from enum import StrEnum, unique
-from typing import final
 
 from refjs.core.raft.config import RaftConfig
 from refjs.core.raft.durable_state import NOBODY, HardState, Recovered, Store
@@ -13,7 +13,7 @@ from refjs.core.raft.memory_log import MemoryLog
 from refjs.core.raft.messages import Entry, EntryKind, Members, Message, RequestVote, Snapshot
 from refjs.core.raft.outbox import Outbox
 from refjs.core.raft.progress import Progress
-from refjs.core.raft.quorum import Membership
+from refjs.core.raft.quorum import Membership, is_single_voter_change
 from refjs.core.raft.snapshot_transfer import SnapshotParts
 from refjs.core.storage.disk import DiskError
 from refjs.core.types.digits import U64_MAX
@@ -31,7 +31,6 @@ class Role(StrEnum):
     LEADER = "leader"
 
 
-@final
 class State:
     """The complete state of one Raft server, initialized from the state ``recovered`` from disk."""
 
@@ -152,7 +151,31 @@ class State:
     @property
     def acknowledged(self) -> int:
         """The highest log index that this server may acknowledge as stored."""
-        return self.memory_log.last_index if self.config.rules.ack_before_sync else self.durable
+        return self.durable
+
+    def is_vote_available(self, candidate: ServerId) -> bool:
+        """Return whether this server has voted for nobody but ``candidate`` in the current term (paper, 5.2)."""
+        return self.hard_state.vote in (NOBODY, candidate)
+
+    def find_required_log_end(self) -> tuple[int, int]:
+        """Return the term and index that a candidate's log must reach to get this server's vote (paper, 5.4.1)."""
+        return max(self.memory_log.end, self.catch_up_target)
+
+    def may_commit_by_counting(self, index: int) -> bool:
+        """Return whether the entry at ``index`` is from the current term, so that a quorum commits it (Figure 8)."""
+        return self.memory_log.term_at(index) == self.term
+
+    def may_change_members(self, members: Members) -> bool:
+        """Return whether the previous change has committed, and ``members`` differs by at most one voter."""
+        return self.members.last_change <= self.commit and is_single_voter_change(self.members.now, members)
+
+    def must_fence_after_damage(self) -> bool:
+        """Return whether a damaged log restricts voting. A server in term 0 has never voted or acknowledged."""
+        return self.term > 0
+
+    def request_hard_state_sync(self) -> int:
+        """Request an fsync of the term and the vote, and return the ticket for which messages must wait."""
+        return self.outbox.ticket()
 
     def whole(self) -> Snapshot:
         """Return a full snapshot to send to a follower. Raise ``DiskError`` if no full snapshot is available."""
@@ -172,8 +195,7 @@ class State:
         assert hard_state.term >= self.hard_state.term, "the current term must not decrease"
         self.hard_state = hard_state
         self.store.save_hard_state(hard_state)
-        if not self.config.rules.vote_before_sync:
-            self.hard_state_ticket = self.outbox.ticket()
+        self.hard_state_ticket = self.request_hard_state_sync()
 
     def follow(self, term: int, leader: ServerId) -> None:
         """Become a follower in ``term``. ``leader`` is the term's leader, or ``NOBODY`` if the leader is unknown."""
@@ -217,8 +239,6 @@ class State:
 
     def note_unsynced(self, index: int) -> None:
         """Record that the log was written up to ``index``, and request an fsync."""
-        if self.config.rules.ack_before_sync:
-            return
         ticket = self.outbox.ticket()
         if self.unsynced and self.unsynced[-1][0] == ticket:
             del self.unsynced[-1]
@@ -226,9 +246,6 @@ class State:
 
     def cut_from(self, index: int) -> None:
         """Delete the entry at ``index`` and all later entries, which must all be uncommitted."""
-        if self.config.rules.truncate_committed:
-            self.commit = min(self.commit, index - 1)
-            self.applied = min(self.applied, index - 1)
         assert index > self.commit, "committed entries must never be truncated"
         self.memory_log.truncate_from(index)
         self.store.truncate_from(index)
@@ -273,7 +290,7 @@ class State:
 
     def fork(self, store: Store) -> State:
         """Return an independent copy of the state that writes to ``store``."""
-        copy = State(self.config, store, Recovered(hard_state=self.hard_state), self.rng.fork(), self.now)
+        copy = type(self)(self.config, store, Recovered(hard_state=self.hard_state), self.rng.fork(), self.now)
         copy.rng.state = self.rng.state
         copy.hard_state, copy.snapshot, copy.memory_log, copy.members = (
             self.hard_state,
