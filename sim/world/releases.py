@@ -11,7 +11,7 @@ from refjs.support.release_names import parse_release
 class Release(StrEnum):
     """Some values of the setting ``release``. Any other release is given as a string, such as ``"2.14"``."""
 
-    SAFE = "refjs"
+    REFJS = "refjs"
     NATS_2_15 = "2.15"
     NATS_2_12_1 = "2.12.1"
     NATS_2_10_22 = "2.10.22"

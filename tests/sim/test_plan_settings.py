@@ -88,7 +88,7 @@ CHANGES: Final[dict[str, object]] = {
     "shape": Shape.REGIONS,
     "routes_end": True,
     "step_us": 300,
-    "release": Release.SAFE,
+    "release": Release.REFJS,
     "quicker": 4,
     "snapshot_entries": 4,
     "snapshot_part": 20,

@@ -49,11 +49,11 @@ def test_plan_of_0_5_0_opens_with_its_releases() -> None:
 def test_blackout_loses_acked_data_on_nats_profile_but_not_on_refjs(name: str) -> None:
     """If all machines lose power, the newest nats-server loses acknowledged messages, and refjs loses none."""
     kinds = {}
-    for release in (Release.SAFE, Release.NATS_2_15):
+    for release in (Release.REFJS, Release.NATS_2_15):
         plan = parse_plan(Plan(40_000, 70_000, (BLACKOUT,), setup=Setup(release=release)).dump())
         kinds[release] = run(SCENARIOS[name], 1, plan).result.kind
 
-    assert kinds == {Release.SAFE: Kind.OK, Release.NATS_2_15: Kind.SAFETY}
+    assert kinds == {Release.REFJS: Kind.OK, Release.NATS_2_15: Kind.SAFETY}
 
 
 @pytest.mark.parametrize("seed", range(3))

@@ -58,7 +58,7 @@ def test_fault_unsupported_on_real_servers_is_listed_with_a_substitute() -> None
 
 def test_an_upgrade_needs_a_second_command() -> None:
     """Without a second command, an upgrade is listed and played as a rolling restart."""
-    plan = Plan(10, 20, (f.Upgrade(1, 6, ("n1", "n2"), Release.SAFE, 2),), default_workload())
+    plan = Plan(10, 20, (f.Upgrade(1, 6, ("n1", "n2"), Release.REFJS, 2),), default_workload())
 
     assert adapt_plan_to_real_servers(plan, can_upgrade=True)[0].faults == plan.faults
     assert adapt_plan_to_real_servers(plan, can_upgrade=False)[0].faults == (f.RollingRestart(1, 6, ("n1", "n2"), 2),)

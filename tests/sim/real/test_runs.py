@@ -83,7 +83,7 @@ def test_a_server_that_forgets_its_store_is_caught(tmp_path: Path, monkeypatch: 
 @pytest.mark.slow
 def test_a_server_that_exits_is_a_violation(tmp_path: Path) -> None:
     """A server that does not start again after an upgrade is reported with the end of its log."""
-    plan = Plan(6_000, 7_000, (f.Upgrade(3_000, 1_000, ("n1",), Release.SAFE, 100),), PUBLISHING, ALONE)
+    plan = Plan(6_000, 7_000, (f.Upgrade(3_000, 1_000, ("n1",), Release.REFJS, 100),), PUBLISHING, ALONE)
     broken = "sh -c 'echo unknown store format; exit 1' {config}"
 
     real = run_real(SCENARIOS["upgrade"], 1, plan, start=REFJS, upgrade_to=broken, keep=tmp_path)
@@ -123,7 +123,7 @@ def test_a_partition_through_the_proxy_moves_the_leader(
 def test_clients_do_not_connect_to_a_server_that_is_still_starting(tmp_path: Path) -> None:
     """A server that listens long before it serves gets no connection except the probe's."""
     (tmp_path / "slow.py").write_text(SLOW_START)
-    upgrade = f.Upgrade(2_000, 1_000, ("n1",), Release.SAFE, 100)
+    upgrade = f.Upgrade(2_000, 1_000, ("n1",), Release.REFJS, 100)
     slow = shlex.join([sys.executable, str(tmp_path / "slow.py"), "{config}"])
     plan = Plan(4_000, 5_000, (upgrade,), PUBLISHING, ALONE)
 

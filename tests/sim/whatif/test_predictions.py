@@ -110,7 +110,7 @@ def test_only_nats_server_loses_a_replicated_memory_stream() -> None:
     def lost(failure: str, release: Release) -> int | None:
         return run_trial(Case(failure, Settings(storage="memory"), SHORT, release), 0).impact.lost
 
-    assert (lost("kill_all", NATS), lost("kill_all", Release.SAFE), lost("kill", NATS)) == (None, 0, 0)
+    assert (lost("kill_all", NATS), lost("kill_all", Release.REFJS), lost("kill", NATS)) == (None, 0, 0)
 
 
 @pytest.mark.long
