@@ -6,17 +6,8 @@ knows something that Raft cannot know, and their docstrings state that condition
 
 from refjs.core.raft.durable_state import NOBODY, UNTIL_CAUGHT_UP, HardState
 from refjs.core.raft.follower import regain_vote
-from refjs.core.raft.leader import (
-    advance_commit,
-)
-from refjs.core.raft.messages import (
-    Entry,
-    EntryKind,
-    Members,
-    Peers,
-    Snapshot,
-    SnapshotHeld,
-)
+from refjs.core.raft.leader import advance_commit
+from refjs.core.raft.messages import Entry, EntryKind, Members, Peers, Snapshot, SnapshotHeld
 from refjs.core.raft.node import Raft, halt_on_disk_error
 from refjs.core.raft.state import Role
 from refjs.core.storage.disk import DiskError

@@ -1,8 +1,6 @@
 """Operations for an application that supplies a leader's snapshots on demand instead of storing them in the log."""
 
-from refjs.core.raft.messages import (
-    Snapshot,
-)
+from refjs.core.raft.messages import Snapshot
 from refjs.core.raft.node import Raft
 
 

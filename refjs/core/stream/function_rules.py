@@ -30,6 +30,7 @@ from refjs.core.types.profile import ADDITIONS, Profile
 from refjs.core.types.units import SECOND
 
 _EVERYTHING: Final = ">"
+_DEFAULTS: Final = StreamConfig()
 
 
 def required_api_level(config: StreamConfig) -> int:
@@ -41,7 +42,7 @@ def required_api_level(config: StreamConfig) -> int:
 def _is_set(config: StreamConfig, name: str) -> bool:
     """Return whether the setting ``name`` differs from its default."""
     value: object = getattr(config, name)
-    default: object = getattr(StreamConfig(), name)
+    default: object = getattr(_DEFAULTS, name)
     return value != default
 
 
