@@ -36,7 +36,7 @@ def test_the_demo_fails_if_refjs_fails_a_vector(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """If the server in refjs's place fails a vector, the exit code is 1."""
-    monkeypatch.setattr(demo, "RefjsServer", partial(RealServer, binary=distributed_nats_server()))
+    monkeypatch.setattr(demo, "RefjsServer", lambda *_flags: RealServer(binary=distributed_nats_server()))
     monkeypatch.setattr(demo, "run_vectors", partial(run_vectors, vectors=["CON-ACK-004/2"]))
 
     assert main(["demo", "--out", str(tmp_path)]) == 1
