@@ -9,7 +9,7 @@ from tests.support.virtual_api import ask, connect, received
 
 
 def _readers() -> tuple[VirtualServer, VirtualClient]:
-    """Return a client that has sent three requests for a 9 MB stream in one write, each with its own inbox."""
+    """Return the client of three inboxes. Another client has requested a 9 MB stream for each, in one write."""
     server = VirtualServer()
     client = connect(server)
     ask(client, "STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "allow_direct": True})
@@ -17,7 +17,8 @@ def _readers() -> tuple[VirtualServer, VirtualClient]:
     server.finishes_work = False
     inboxes = (b"in.2", b"in.3", b"in.4")
     client.send(b"".join([wire.sub(inbox, inbox[-1:]) for inbox in inboxes]))
-    client.send(b"".join([wire.pub(b"$JS.API.DIRECT.GET.S", b'{"seq":1,"batch":9}', inbox) for inbox in inboxes]))
+    requests = [wire.pub(b"$JS.API.DIRECT.GET.S", b'{"seq":1,"batch":9}', inbox) for inbox in inboxes]
+    connect(server).send(b"".join(requests))  # The later input of that client waits for the replies.
     return server, client
 
 

@@ -18,6 +18,7 @@ SIM: Final = Path(sim.__file__).parent
 TAKES_TEXT_AS_IT_IS: Final = {
     "checkers/verdict.py": 1,  # ``violation`` itself
     "deployments/leafnodes/deliveries.py": 1,  # violations that were built during the run, and stored in its history
+    "deployments/flow/deployment.py": 1,  # the same
     "scenarios/run_checks.py": 2,  # the messages of a user's checker and of a user's application
 }
 
