@@ -15,16 +15,16 @@ jobs:
     timeout-minutes: 60
     steps:
       - name: Check out the pull request, merged into its base
-        uses: actions/checkout@v6
+        uses: actions/checkout@v7
         with:
           path: candidate
           fetch-depth: 2
           persist-credentials: false
-      - uses: actions/setup-go@v6
+      - uses: actions/setup-go@v7
         with:
           go-version-file: candidate/go.mod
           cache-dependency-path: candidate/go.sum
-      - uses: actions/setup-python@v6
+      - uses: actions/setup-python@v7
         with:
           python-version: "3.15"
       - name: Install refjs
@@ -45,7 +45,7 @@ jobs:
             --html report.html --junit report.xml --markdown "$GITHUB_STEP_SUMMARY"
       - name: Keep the reports
         if: ${{ !cancelled() }}
-        uses: actions/upload-artifact@v6
+        uses: actions/upload-artifact@v7
         with:
           name: conformance
           path: report.*

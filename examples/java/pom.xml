@@ -4,6 +4,9 @@
   <groupId>refjs</groupId>
   <artifactId>example</artifactId>
   <version>1</version>
+  <properties>
+    <maven.compiler.release>25</maven.compiler.release>
+  </properties>
   <dependencies>
     <dependency>
       <groupId>io.nats</groupId>

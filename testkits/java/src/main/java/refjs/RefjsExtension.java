@@ -9,7 +9,7 @@ import org.junit.jupiter.api.extension.ParameterResolver;
 import org.opentest4j.TestAbortedException;
 
 /**
- * Passes a new {@link TestServer} to each JUnit 5 test, and the same one to its BeforeEach and AfterEach methods.
+ * Passes a new {@link TestServer} to each JUnit test, and the same one to its BeforeEach and AfterEach methods.
  * If the test fails, the server's explanation is printed.
  */
 public final class RefjsExtension implements ParameterResolver, AfterEachCallback {
