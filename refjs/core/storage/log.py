@@ -89,11 +89,8 @@ class Log[E](ABC):
         """Return whether this leader is certain that no other one has acknowledged a write before ``now``."""
         return True
 
-    def defer_read(self, retry: Callable[[], None], now: Nanos, most: int) -> None:
-        """Call ``retry`` after ``may_read`` has become true or the leader is deposed, unless that takes seconds.
-
-        The read is dropped if ``most`` others are waiting.
-        """
+    def defer_read(self, retry: Callable[[], None], now: Nanos) -> None:
+        """Call ``retry`` after ``may_read`` has become true or the leader is deposed, unless that takes seconds."""
         retry()
 
     def count_deferred_reads(self) -> int:

@@ -113,10 +113,12 @@ def test_survivor_of_two_replicas_answers_if_it_has_applied_every_write(
     assert _find_value(reader, inbox) == value
 
 
-@pytest.mark.parametrize(("cut", "answered"), [(SECOND, 99), (5 * SECOND, 0)])
+@pytest.mark.parametrize(("cut", "answered"), [(SECOND, 100), (5 * SECOND, 0)])
 def test_reads_that_wait_for_a_quorum_are_bounded_in_number_and_time(cut: int, answered: int) -> None:
-    """Of 200 reads during a short cut, 99 fit into ``held_bytes``. After a long cut, none is left."""
-    net, leader, client = _start()
+    """Of 200 reads from a route, 100 fit into ``held_bytes``, and the others are refused. A long cut drops them."""
+    net, leader, _ = _start()
+    client = net.connect(next(name for name in net.names if name != leader))
+    net.run(SECOND)
     options = net.nodes[leader].broker.options
     options.flow = replace(options.flow, held_bytes=100 << 10)
     net.loses = lambda _source, _target, message: isinstance(message, ReplicaNote)
@@ -124,4 +126,6 @@ def test_reads_that_wait_for_a_quorum_are_bounded_in_number_and_time(cut: int, a
     net.run(cut)
     net.loses = lambda *_: False
     net.run(SECOND)
-    assert sum([client.answer(each) is not None for each in inboxes]) == answered
+    answers = [answer for each in inboxes if (answer := client.answer(each)) is not None]
+    refusals = [each for each in answers if b" 429 " in each.headers or b"10167" in each.payload]
+    assert (len(answers) - len(refusals), len(refusals)) == (answered, 100)

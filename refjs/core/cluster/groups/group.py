@@ -491,9 +491,9 @@ class GroupLog[E](Log[E]):
     def may_read(self, now: Nanos) -> bool:
         return self._group.lease is None or self._group.lease.may_read(now)
 
-    def defer_read(self, retry: Callable[[], None], now: Nanos, most: int) -> None:
+    def defer_read(self, retry: Callable[[], None], now: Nanos) -> None:
         assert self._group.lease is not None, "only a lease makes a read wait"
-        self._group.lease.defer_read(retry, now, most)
+        self._group.lease.defer_read(retry, now)
 
     def count_deferred_reads(self) -> int:
         return 0 if self._group.lease is None else self._group.lease.count_deferred_reads()

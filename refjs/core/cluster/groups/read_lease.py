@@ -87,10 +87,9 @@ class ReadLease:
             self._ask_followers(now)
         return True
 
-    def defer_read(self, retry: Callable[[], None], now: Nanos, most: int) -> None:
+    def defer_read(self, retry: Callable[[], None], now: Nanos) -> None:
         """Call ``retry`` once the read is confirmed or this server is deposed. Drop it if neither happens in time."""
-        if len(self._waiting) < most:
-            self._waiting.append((self._asked + 1, now, retry))
+        self._waiting.append((self._asked + 1, now, retry))
         if self._retry.deadline is None:
             self._timers.set(self._retry, now + self._promise // 4)
         if self._confirmed == self._asked or self._term != self._raft.term:

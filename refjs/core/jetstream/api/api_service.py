@@ -260,7 +260,8 @@ class ApiService:
         if host is not None and host.waiting.must_wait and endpoint in _OF_ONE_STREAM:  # STR-LIM-015
             host.waiting.add(self._bind_retry(message, decider))
         elif host is not None and words == "STREAM.MSG.GET" and not host.may_read():  # CLU-RD-003
-            host.defer_read(self._bind_retry(message, decider), len(message.body))
+            if not host.defer_read(self._bind_retry(message, decider), len(message.body)):
+                self._serve_request(endpoint, tokens, message, table.STREAM_TOO_MANY_REQUESTS)
         elif decider.server and (refusal := owner.offline_error(words, stream)):
             self._serve_request(endpoint, tokens, message, refusal)
         elif owner.is_responsible_for(stream):

@@ -22,6 +22,7 @@ _TOKENS: Final = 5
 _SUBJECTS_MAX: Final = 1024
 _BYTES_MAX: Final = 64 << 20
 _LOST: Final = b"500 Message Lost"
+_TOO_MANY: Final = b"429 Too Many Requests"
 _DEPOSED: Final = b"409 Leadership Change"
 
 
@@ -91,9 +92,10 @@ class DirectGet:
             self._waiting.add(partial(self._answer_request, reply, request))
         elif not self._host.may_read():
             size = sum([len(each) for each in (request.last_by_subj, request.next_by_subj, *request.multi_last)])
-            self._host.defer_read(partial(self._answer_request, reply, request), size)
+            if not self._host.defer_read(partial(self._answer_request, reply, request), size):
+                self._send_status(reply, _TOO_MANY)
         elif not self._engine.flow.has_room_for_reply(self._account, reply):
-            self._send_status(reply, b"429 Too Many Requests")
+            self._send_status(reply, _TOO_MANY)
         elif is_multiple or request.next_by_subj or has_wildcards(last_of):
             self._pause.read(self._search_and_answer(reply, request))
         else:

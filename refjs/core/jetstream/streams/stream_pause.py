@@ -56,17 +56,22 @@ class PausedStream(StreamGroup):
         engine = self.engine
         return not self.leading or engine.cluster_view.rules < RULES_12 or self.log.may_read(engine.now)
 
-    def defer_read(self, retry: Callable[[], None], size: int) -> None:
-        """Call ``retry`` once a get may be answered. The waiting gets are answered together, so they are a backlog."""
-        most = self.engine.options.flow.held_bytes // (size + REQUEST_OVERHEAD)  # A route cannot be paused.
-        self.log.defer_read(retry, self.engine.now, max(most, 1))
+    def defer_read(self, retry: Callable[[], None], size: int) -> bool:
+        """Call ``retry`` once a get of ``size`` bytes may be answered. Return False if the get must be refused.
+
+        The waiting gets are answered together, so they are a backlog. It pauses a client, but it cannot pause a route.
+        """
+        if self.log.count_deferred_reads() * (size + REQUEST_OVERHEAD) > self.engine.options.flow.held_bytes:
+            return False
+        self.log.defer_read(retry, self.engine.now)
         if self._awaits_many_replies():
             self.engine.flow.hold_input(self._awaits_many_replies)
+        return True
 
     def _awaits_many_replies(self) -> bool:
-        store = self.replica.stream.store
+        store, options = self.replica.stream.store, self.engine.options
         size = store.bytes // max(len(store), 1) + REQUEST_OVERHEAD
-        return self.log.count_deferred_reads() * size > self.engine.options.sizes.backlog_bytes
+        return self.log.count_deferred_reads() * size > min(options.sizes.backlog_bytes, options.flow.held_bytes // 4)
 
     @abstractmethod
     def propose_and_pause(self, entry: GroupEntry) -> None:
