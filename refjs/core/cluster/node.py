@@ -110,6 +110,14 @@ _NOT_FOR_LATER: Final = (b"$", b"_")
 class Node:
     """A clustered broker, which extends ``Broker``'s interface with messages from and to other servers."""
 
+    __slots__ = (
+        "_accounts", "_checks", "_cluster_view", "_commit_notices", "_compaction", "_handovers", "_interest",
+        "_is_retiring", "_lagging", "_leader_queries", "_logs", "_lost_quorums", "_membership_manager", "_meta_leader",
+        "_on_members_final", "_outgoing", "_peer_outputs", "_peer_receipts", "_quorum_override", "_roster",
+        "_route_flow", "_rules_in_force", "_single_replica_recovery", "_storage_limits", "_ticket", "_tickets",
+        "_wanted", "broker", "cluster", "followed",
+    )  # fmt: skip
+
     def __init__(  # noqa: PLR0913 - one argument per injected dependency
         self,
         options: BrokerOptions,
