@@ -139,7 +139,7 @@ def test_a_trace_restarts_the_server_in_the_requested_way(*, kill: bool) -> None
 
 @pytest.mark.parametrize(("copies", "is_used"), [(1, True), (3, False)])
 def test_only_a_unique_timestamp_of_a_message_is_used_as_a_start_time(copies: int, *, is_used: bool) -> None:
-    """A burst has one timestamp in virtual time, so a correct real server would select another of its messages."""
+    """A burst takes nanoseconds in virtual time, so a correct real server could select another of its messages."""
     draft = Draft(0, 0, DEFAULT, {**ANY_SERVER, Option.BOUNDARIES: False})
     draft.create()
     draft.add(Request(at=draft.now, subject="%.a", copies=copies))

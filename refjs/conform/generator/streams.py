@@ -12,6 +12,7 @@ from refjs.conform.traces.trace import ARCHIVE, Upload
 from refjs.core.api_json import backup, cluster_requests, fields, stream_requests
 from refjs.core.api_json.stream_config_request import STREAM_CONFIG
 from refjs.core.types.config import Retention
+from refjs.core.types.units import MILLISECOND
 
 IMPORTED_SERVICES: Final = "imported services"
 COPY: Final = "%C"
@@ -229,8 +230,8 @@ def get_message(draft: Draft) -> None:
     message, stream = draft.reply(lane).get("message"), draft.stream
     if not isinstance(message, dict) or stream is None:
         return
-    # In virtual time, the messages of a burst or a batch share a timestamp. On a real server, each has its own.
-    timestamps = {each.seq: each.ts for each in stream.replica.stream.store.messages()}
+    # In virtual time, the messages of a burst or a batch are nanoseconds apart. On a real server, their times vary.
+    timestamps = {each.seq: each.ts // MILLISECOND for each in stream.replica.stream.store.messages()}
     if [*timestamps.values()].count(timestamps.get(int(str(message["seq"])), 0)) == 1:
         draft.notes_of_kind(f"read messages {draft.stream_name}").append(lane)
 
