@@ -68,7 +68,7 @@ def test_equality_hash_and_repr_match_standard_dataclasses() -> None:
 def test_any_first_use_of_a_lazy_class_works() -> None:
     """Each feature of a class works if it is the first one to be used."""
     assert [each.name for each in dataclasses.fields(fresh())] == ["name", "sizes"]
-    assert str(inspect.signature(fresh())) == "(name: 'str', sizes: 'tuple[int, ...]' = ()) -> None"
+    assert str(inspect.signature(fresh())) == "(name: str, sizes: tuple[int, ...] = ()) -> None"
     assert dataclasses.replace(fresh()("a", (1,)), name="b").sizes == (1,)
     assert fresh().__match_args__ == ("name", "sizes")
     with pytest.raises(TypeError):

@@ -60,6 +60,7 @@ JUDGES: Final[Mapping[str, Mapping[str, str | Unjudged]]] = {
     "key_reader.Got": {"message error": "P15"},
     "key_reader.Found": {"seq": "P7 P15", "data": "P15"},
     "recorder._Info": {"cluster": Unjudged("It only selects the server to kill.")},
+    "recorder._Streams": {"streams error": Unjudged("They only decide whether the recording may begin.")},
     "sender._Response": {
         "seq": Unjudged("It only selects the message to erase. P16 fails if the erased text remains."),
         "success": "P16",
