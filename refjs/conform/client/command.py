@@ -3,7 +3,8 @@
 import argparse
 import re
 import shlex
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Final
 
 from rich.console import Console
@@ -87,7 +88,11 @@ def _report_outcomes(
     report.print_findings(console, verbose=args.verbose)
     write_markdown_and_badge(args, report.card)
     earlier = _rename_former_faults(baseline.read_earlier_reasons(args.write_baseline))
-    formats = report.format_junit, report.format_html, lambda: report.format_baseline(earlier)
+    formats: list[Callable[[], str]] = [
+        report.format_junit,
+        report.format_html,
+        partial(report.format_baseline, earlier),
+    ]
     # The baseline of an interrupted run would lack the failures that it has not reached.
     paths = args.junit, args.html, None if is_interrupted else args.write_baseline
     for path, format_text in zip(paths, formats, strict=True):
