@@ -4,6 +4,7 @@
 process, or looks into it in another way, needs the mark ``needs_interpreted_core``.
 """
 
+import inspect
 import pkgutil
 import sys
 from collections.abc import Callable
@@ -15,6 +16,7 @@ from unittest import mock
 import pytest
 
 import refjs.core.types.units
+from refjs.models import injection
 
 CORE_IS_COMPILED: Final = not str(refjs.core.types.units.__file__).endswith(".py")
 _REASON: Final = "compiled code cannot be patched or traced"
@@ -48,6 +50,9 @@ def skip_tests_that_patch_the_core(patch: pytest.MonkeyPatch) -> None:
 
         patch.setattr(owner, name, call_or_skip)
 
+    guard(injection, "inject_changes", lambda *_: True)
+    guard(injection, "override_function_code", lambda *_: True)
+    guard(inspect, "getsource", is_part_of_compiled_code)
     guard(sys, "settrace", bool)
     guard(sys, "setprofile", bool)
     guard(mock._patch, "__enter__", lambda patcher: is_part_of_compiled_code(patcher.getter()))

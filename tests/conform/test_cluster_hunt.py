@@ -34,8 +34,8 @@ from refjs.conform.traces.compare import ANY_TIME, compare_observations, normali
 from refjs.conform.traces.replication import TAKES_DOWN, add_replicas, list_faults
 from refjs.conform.traces.run import TraceDeviation, normalized_refjs_replies
 from refjs.conform.traces.trace import Disrupt, FormCluster, Operate, Request, Step, Trace, TraceError
-from refjs.core.jetstream.consumers import consumer_host
 from refjs.testing.peer import find_nats_server
+from tests.compiled_core import needs_interpreted_core
 
 PYTHON: Final = shlex.quote(sys.executable)
 REFJS: Final = f"{PYTHON} -m refjs serve -c {{config}}"
@@ -43,8 +43,6 @@ FAULTY: Final = (
     f"{PYTHON} {shlex.quote(str(Path(__file__).with_name('faulty_cluster.py')))} {{}} serve -c {{{{config}}}}"
 )
 FORGETFUL: Final = FAULTY.format("forget_delivery_counts")
-
-needs_plain_core = pytest.mark.skipif(not consumer_host.__file__.endswith(".py"), reason="The core is compiled.")
 
 
 @cache
@@ -159,7 +157,7 @@ def test_a_correct_cluster_passes_every_kind_of_step() -> None:
 
 
 @pytest.mark.long
-@needs_plain_core
+@needs_interpreted_core
 def test_random_traces_show_that_a_new_leader_forgets_delivery_counts() -> None:
     """Unmodified refjs is the control."""
     environment = Environment(cluster=Cluster.NEW_LEADERS)
@@ -175,7 +173,7 @@ def test_random_traces_show_that_a_new_leader_forgets_delivery_counts() -> None:
 
 
 @pytest.mark.long
-@needs_plain_core
+@needs_interpreted_core
 def test_replicas_that_differ_are_noticed_without_an_election() -> None:
     """Every reply is right, because only the followers forget."""
     found: list[TraceDeviation | None] = []
@@ -190,7 +188,7 @@ def test_replicas_that_differ_are_noticed_without_an_election() -> None:
 
 
 @pytest.mark.slow
-@needs_plain_core
+@needs_interpreted_core
 def test_a_fault_of_a_new_leader_is_proven_shrunk_and_reproduced() -> None:
     """The shrunk trace keeps one of its two changes of leaders."""
     case, found = Case("", "", (), build_trace(LEAD, replace(LEAD, lane="again", server="n2"))), list[TraceDeviation]()
@@ -209,7 +207,7 @@ def test_a_fault_of_a_new_leader_is_proven_shrunk_and_reproduced() -> None:
 
 
 @pytest.mark.long
-@needs_plain_core
+@needs_interpreted_core
 def test_a_server_that_crashes_as_it_becomes_the_leader_is_noticed() -> None:
     """The client's own server keeps running."""
     log = find_crash_log(FAULTY.format("crash_after_redelivery"), [build_trace(LEAD)])

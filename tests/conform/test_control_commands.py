@@ -10,6 +10,7 @@ from typing import Any, Final
 import pytest
 
 from refjs.support.exit_codes import Exit
+from tests.compiled_core import needs_interpreted_core
 from tools.tidy import ROOT
 
 pytestmark = pytest.mark.long
@@ -35,6 +36,7 @@ def run_vector(folder: Path, candidate: str, control: str) -> tuple[int, Any, st
     return run_conform(folder, "run", "--vector", "STR-LIM-005/1", "--start", candidate, "--control", control)
 
 
+@needs_interpreted_core
 def test_new_bug_fails_a_run_and_its_reproduction_unless_the_control_has_it(tmp_path: Path) -> None:
     """The report gives both counts."""
     code, report, shown = run_vector(tmp_path, _BROKEN, _GOOD)
@@ -48,6 +50,7 @@ def test_new_bug_fails_a_run_and_its_reproduction_unless_the_control_has_it(tmp_
 
 
 @pytest.mark.parametrize(("candidate", "fixes"), [(_BROKEN, 0), (_GOOD, 1)], ids=["shared", "fixed"])
+@needs_interpreted_core
 def test_bug_of_the_control_does_not_fail_a_run(tmp_path: Path, candidate: str, fixes: int) -> None:
     """If the candidate no longer has the bug, the report lists a probable fix."""
     code, report, _ = run_vector(tmp_path, candidate, _BROKEN)

@@ -22,6 +22,7 @@ from refjs.conform.hunting.on_clusters import ClusterCrashError
 from refjs.conform.language.matching import Json
 from refjs.conform.reports import scripts
 from refjs.conform.reports.summary import describe_failure
+from refjs.core.cluster.node import Node
 from refjs.core.types.profile import DEFAULT
 from refjs.search.confirmation import Counts, Side
 from tests.search.bug_yield import start_command
@@ -159,9 +160,12 @@ def test_a_crash_that_does_not_repeat_or_that_the_control_shares_is_no_finding(
 def test_a_removed_server_that_keeps_jetstream_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     """The candidate has the fault of refjs 0.4.0. The report names the page, and has a reproduction."""
 
+    faulty, stop = list[Node](), Node._stop_jetstream_after_removal
+    monkeypatch.setattr(Node, stop.__name__, lambda node: None if node in faulty else stop(node))
+
     def play_with_fault(layout: Layout, traces: Round) -> list[list[Json]]:
         servers = Cores(layout, DEFAULT)
-        servers.cluster.nodes["n3"]._stop_jetstream_after_removal = lambda: None  # type: ignore[method-assign]
+        faulty.append(servers.cluster.nodes["n3"])
         return play_round(servers, traces)
 
     monkeypatch.setattr(degraded, "_NEW_TRACES", 60)

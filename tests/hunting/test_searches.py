@@ -18,6 +18,7 @@ from refjs.conform.traces.stored import read_named_cases
 from refjs.conform.traces.trace import Request, Restart, Step, Trace
 from refjs.core.types.units import SECOND
 from refjs.core.wire.client import MsgReceived
+from tests.compiled_core import needs_interpreted_core
 from tests.hunting.broken_rules import BROKEN
 
 _SERVE = "serve -js -a 127.0.0.1 -p {port} -sd {store}"
@@ -44,6 +45,7 @@ def test_search_finds_nothing_on_a_correct_server() -> None:
 
 
 @pytest.mark.long
+@needs_interpreted_core
 def test_injected_purge_bug_is_found_and_shrunk() -> None:
     """A purge that keeps one message too many is reported as a purge bug, with a few steps."""
     number = next(number for number, rule in enumerate(BROKEN) if "entry.keep + 1" in (rule.faulty or ""))
@@ -99,6 +101,7 @@ def test_difference_that_is_always_late_is_left_to_the_control(
     assert ended[name].inconclusive != has_control
 
 
+@needs_interpreted_core
 def test_trace_delayed_by_a_busy_machine_is_replayed() -> None:
     """A run with late steps is inconclusive. It is repeated, so the only case that shows a bug is not lost."""
     number = next(number for number, rule in enumerate(BROKEN) if rule.sound.startswith("self.window.window ="))

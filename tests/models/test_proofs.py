@@ -19,6 +19,9 @@ from refjs.models.proofs.histories import search_history
 from refjs.models.proofs.prover import check_obligation, list_obligations
 from refjs.models.proofs.scopes import SCOPES
 from refjs.models.proofs.theorems import THEOREMS
+from tests.compiled_core import needs_interpreted_core
+
+pytestmark = needs_interpreted_core
 
 ROOT = Path(__file__).parents[2]
 

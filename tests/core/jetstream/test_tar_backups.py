@@ -25,6 +25,7 @@ from refjs.core.types.profile import DEFAULT
 from refjs.core.types.units import MINUTE, SECOND
 from refjs.core.wire import client as wire
 from refjs.testing.virtual import EPOCH, VirtualClient, VirtualServer
+from tests.compiled_core import needs_interpreted_core
 from tests.support.backups import decode_s2
 from tests.support.cluster_net import cluster
 from tests.support.real_backup import BACKUP, TAR_BACKUP
@@ -129,7 +130,7 @@ def test_every_replica_drops_the_removed_messages() -> None:
 
 
 @pytest.mark.req("STR-RST-003")
-@pytest.mark.skipif(not message_index.__file__.endswith(".py"), reason="A compiled core calls no patched function.")
+@needs_interpreted_core
 def test_restore_of_many_subjects_reads_each_index_page_about_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """The cache of index pages grows if the previous message on a subject is far back, and shrinks afterwards."""
     reads: list[bytes] = []
