@@ -23,6 +23,12 @@ _REASON: Final = "compiled code cannot be patched or traced"
 needs_interpreted_core: Final = pytest.mark.skipif(CORE_IS_COMPILED, reason=_REASON)
 
 
+def require_interpreted_core() -> None:
+    """Skip the calling test on the compiled core."""
+    if CORE_IS_COMPILED:
+        pytest.skip(_REASON)
+
+
 def is_part_of_compiled_code(target: object) -> bool:
     """Return whether compiled code may ignore a changed attribute of a module, a class or an object."""
     if isinstance(target, ModuleType):

@@ -17,6 +17,7 @@ from refjs.core.types.rng import Rng
 from sim.checkers.online.replica_audit import copy_to_memory_disk
 from sim.world.disk import Fate, SimDisk
 from sim.world.world import World
+from tests.compiled_core import require_interpreted_core
 
 Files = dict[str, bytes]
 _WRITES: Final = frozenset({"append", "overwrite", "truncate", "replace", "link", "remove", "sync_now"})
@@ -30,6 +31,7 @@ class CrashImages:
     """
 
     def __init__(self, start: Disk, note: Callable[[], int] = int) -> None:
+        require_interpreted_core()  # A compiled disk cannot be copied.
         self._world = World(1)
         self._note = note
         self.inner = SimDisk(self._world, Rng(1))
