@@ -20,35 +20,10 @@ from refjs.core.storage.store_format import FORMAT
 from refjs.core.types.profile import DEFAULT
 from refjs.core.types.units import SECOND
 from refjs.core.wire import headers
-from refjs.testing.virtual import EPOCH
-from tests.release.stores.samples import KINDS, Ask, api, joined, keys_of, lone, told, unpacked
-from tests.release.stores.stored_samples import LATER, SAMPLES, VERSIONS
-from tests.support.cluster_net import ClusterNet
+from tests.release.stores.samples import KINDS, api, joined, told
+from tests.release.stores.stored_samples import SAMPLES, VERSIONS, reopened, reopened_cluster
 
 ONE_OF_EACH_FORMAT: Final = [min(version.iterdir()) for version in VERSIONS]
-
-
-def reopened(home: Path) -> Ask:
-    """Start servers of this version on the disks of a sample."""
-    if not (home / "n2.zip").exists():
-        return lone(unpacked(home / "n1.zip"), home.name, EPOCH + LATER)
-    return joined(reopened_cluster(home))
-
-
-def reopened_cluster(home: Path) -> ClusterNet:
-    """Start a cluster of this version on the disks of a sample, and wait until every group has a leader."""
-    net = ClusterNet(keys=keys_of(home.name))
-    net.run(LATER)
-    for name in net.names:
-        net.kill(name)
-        net.disks[name] = unpacked(home / f"{name}.zip")
-    for name in net.names:
-        net.start(name)
-    streams = json.loads((home / "told.json").read_text())
-    for group in ("_meta_", *(f"/{name}-" for name in streams)):
-        net.elect(group)
-    net.run(2 * SECOND)
-    return net
 
 
 @pytest.mark.parametrize(
