@@ -26,10 +26,10 @@ test: $(CURRENT) ## 3 min | run the fast tests and one complete run of each area
 	@$(TESTS) $(RERUNS) $(if $(TIMES),--times=$(TIMES)) -m fast
 	@echo "These were the fast tests. make test-all also runs the rest."
 
-test-more: $(CURRENT) ## | run the tests on the compiled core, including the long ones and those that use nats-server; needs gcc
-	@$(BIN)/python -m tools.compile_core --test "not slow and not interop" $(RERUNS)
+test-more: $(CURRENT) ## | run the tests that make test leaves out, including those that use nats-server or optional tools
+	@$(TESTS) $(RERUNS) --durations=20 --times=build/times/more.txt -m "not fast and not slow and not interop"
 
-test-all: $(CURRENT) ## | run the tests of test-more on the interpreted core; WRITE=1 updates tests/durations.txt
+test-all: $(CURRENT) ## | run the tests of both test and test-more; WRITE=1 updates tests/durations.txt
 	@$(TESTS) $(RERUNS) $(if $(WRITE),--write-durations) -m "not slow and not interop"
 
 quick: $(CURRENT) ## | run only the tests that need no processes or sockets
@@ -66,8 +66,8 @@ lists: $(CURRENT) ## | write the look-up pages in docs/lists from their sources
 matrix-check: $(CURRENT)
 	@$(BIN)/python -m tools.matrix --check
 
-compiled: $(CURRENT) ## 5 min | copy the clone to build/compiled, and compile the core there unless it is cached
-	@$(BIN)/python -m tools.compile_core
+compiled: $(CURRENT) ## 8 min | compile the core into build/compiled, unless it is cached, and run its tests there; FAST=1 runs only the fast tests
+	@$(BIN)/python -m tools.compile_core --test $(if $(FAST),--fast)
 
 determinism: $(CURRENT) ## | check that 1,000 simulated runs do not depend on the hash seed
 	@$(BIN)/python -m pytest -v -rs -m slow tests/sim/test_determinism.py
@@ -97,7 +97,7 @@ bench: $(CURRENT) ## 20 min | time every feature beside nats-server, and print t
 
 nightly: $(CURRENT) ## | run all tests with many new random examples (many hours); PART=sim selects a named part or a path
 	@$(BIN)/python -m tools.nightly $(PART)
-	$(if $(PART),,@$(MAKE) notebooks readme-check test-more)
+	$(if $(PART),,@$(MAKE) notebooks readme-check compiled)
 
 search: $(CURRENT) ## | give new random traces to the reference, the simulator and the storage judges for ten minutes, and save failures in build/search
 	@$(BIN)/python -m tests.search $(SEARCH)

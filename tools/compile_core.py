@@ -1,7 +1,7 @@
 """``make compiled``: a copy of this clone in ``build/compiled``, with the core as ``pip install`` compiles it.
 
 The libraries are cached, and are built again only if a module that they contain or import has changed.
-With ``--test``, the tests run in the copy. Those that it skips, because they patch or watch the core, then run here.
+With ``--test``, the tests of the core and the server then run in the copy.
 """
 
 import argparse
@@ -22,9 +22,11 @@ from tools.inputs import BUILD, ROOT, digest_files, list_files
 
 TREE: Final = ROOT / "build" / "compiled"
 BUILD_MARKER: Final = ".compiled"
-TIMES: Final = ROOT / "build" / "times"
+TESTED: Final = tuple(
+    f"tests/{name}"
+    for name in ("cli", "control", "core", "explain", "oracle", "reference", "server", "support", "testing")
+)
 _BUILDS_KEPT: Final = 3
-_PYTEST: Final = (sys.executable, "-m", "pytest", "-n", "2", "--dist", "worksteal", "--durations=20")
 
 
 class CannotCompileError(Exception):
@@ -103,32 +105,27 @@ def _run_git(*words: str) -> str:
     return subprocess.run(["git", *words], cwd=TREE, stdout=subprocess.PIPE, text=True, check=True).stdout
 
 
-def run_tests(selection: str, options: list[str]) -> int:
-    """Run the tests that the marker expression ``selection`` names on the compiled core. Return an exit code."""
-    TIMES.mkdir(parents=True, exist_ok=True)
-    skipped = TIMES / "skipped.txt"
-    skipped.unlink(missing_ok=True)
-    command = [*_PYTEST, "-m", selection, f"--times={TIMES / 'compiled.txt'}", f"--list-skipped={skipped}", *options]
+def run_tests(*, fast: bool) -> int:
+    """Run ``TESTED``, or only its ``fast`` tests, on the compiled core. Return pytest's exit code."""
+    selection = ["-m", "fast" if fast else "not long and not slow", *TESTED]
+    times = f"--times={ROOT / 'build/times/compiled.txt'}"
+    command = [sys.executable, "-m", "pytest", "-n", "2", "--dist", "worksteal", times, *selection]
     environment = os.environ | {"REFJS_COMPILED": "1", "PYTHONPATH": str(TREE)}
-    code = subprocess.run(command, cwd=TREE, env=environment, check=False).returncode
-    if skipped.is_file() and skipped.stat().st_size:
-        flags = [each for each in options if each.startswith("-")]
-        command = [*_PYTEST, f"--times={TIMES / 'interpreted.txt'}", *flags, f"@{skipped}"]
-        code = subprocess.run(command, cwd=ROOT, check=False).returncode or code
-    return code
+    return subprocess.run(command, cwd=TREE, env=environment, check=False).returncode
 
 
 def main(arguments: list[str]) -> int:
     """Build, and with ``--test`` test; return the exit code."""
     parser = argparse.ArgumentParser(prog="python -m tools.compile_core", description=__doc__)
-    parser.add_argument("--test", metavar="MARKERS", help="run the tests with these markers; pytest gets other options")
-    wanted, options = parser.parse_known_args(arguments)
+    parser.add_argument("--test", action="store_true", help="run the tests of the core and the server")
+    parser.add_argument("--fast", action="store_true", help="with --test, run only the tests that make test runs")
+    wanted = parser.parse_args(arguments)
     try:
         build()
     except CannotCompileError as error:
         print(error, file=sys.stderr)
         return 1
-    return run_tests(wanted.test, options) if wanted.test else 0
+    return run_tests(fast=wanted.fast) if wanted.test else 0
 
 
 if __name__ == "__main__":
