@@ -24,7 +24,10 @@ TREE: Final = ROOT / "build" / "compiled"
 BUILD_MARKER: Final = ".compiled"
 TESTED: Final = tuple(
     f"tests/{name}"
-    for name in ("cli", "control", "core", "explain", "oracle", "reference", "server", "support", "testing")
+    for name in (
+        *("cli", "control", "core", "explain", "oracle", "reference", "server", "support", "testing"),
+        "sim/test_compiled_deployments.py",
+    )
 )
 _BUILDS_KEPT: Final = 3
 

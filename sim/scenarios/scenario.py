@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 from time import process_time
-from typing import Final, Protocol, cast, final
+from typing import Final, Protocol, TypeIs, cast, final
 
 import msgspec
 from simpy.events import ProcessGenerator
@@ -248,17 +248,22 @@ def deploy(scenario: Scenario, world: World, history: History, plan: Plan) -> tu
     network = Network(world, Locations(setup, actions).build_topology(plan.server_names), setup.weather)
     cluster = scenario.deploy(world, network, history, setup, actions)
     for name in setup.leaf_node_names:
-        if not isinstance(cluster, Served):
+        if not _is_served(cluster):
             raise BadPlanError("this scenario has no JetStream servers that could be a hub; remove `leaf_nodes`")
         cluster.attach_leaf_node(StandaloneServer(world, network, history, setup, (), leaf_node=name))
     return network, cluster
+
+
+def _is_served(cluster: object) -> TypeIs[Served]:
+    """Compiled classes share the cache of their abstract base, so after ``isinstance``, each would pass for any."""
+    return Served in type(cluster).__mro__
 
 
 def _execute_plan(scenario: Scenario, world: World, history: History, plan: Plan) -> None:
     """Execute the plan and record its history."""
     setup = plan.setup or Setup()
     network, cluster = deploy(scenario, world, history, plan)
-    leaves = [cast("Cluster", each) for each in cluster.leaves.values()] if isinstance(cluster, Served) else []
+    leaves = [cast("Cluster", each) for each in cluster.leaves.values()] if _is_served(cluster) else []
     for host in (host for part in (cluster, *leaves) for host in part.hosts):
         host.step_ns = setup.step_us * MICROSECOND
     names = setup.server_names + setup.leaf_node_names, client_names(plan.clients or ()), cluster.consumers
