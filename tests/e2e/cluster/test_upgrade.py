@@ -206,16 +206,16 @@ async def _replace_each(cluster: MixedCluster, steps: Sequence[tuple[str, Path |
 
 
 @pytest.mark.long
-def test_a_cluster_of_0_5_0_is_upgraded_under_load(tmp_path: Path) -> None:
+def test_a_cluster_of_0_6_0_is_upgraded_under_load(tmp_path: Path) -> None:
     """No message or ack is lost, and each version applies the purges, limits and snapshots of the other."""
-    with MixedCluster(tmp_path, check_out("0.5.0", tmp_path / "old")) as cluster:
+    with MixedCluster(tmp_path, check_out("0.6.0", tmp_path / "old")) as cluster:
         assert not any(map(_is_migrated, cluster.servers.values()))
         asyncio.run(_replace_each(cluster, [(name, None) for name in cluster.names], "file"))
         assert all(map(_is_migrated, cluster.servers.values()))
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("version", ["0.4.0", "0.5.0"])
+@pytest.mark.parametrize("version", ["0.4.0", "0.5.0", "0.6.0"])
 def test_file_and_memory_streams_are_upgraded_under_load(tmp_path: Path, version: str) -> None:
     """No message or ack is lost, also if a server of the old version restarts in the mixed cluster."""
     old = check_out(version, tmp_path / "old")
