@@ -58,10 +58,14 @@ def skip_tests_that_patch_the_core(patch: pytest.MonkeyPatch) -> None:
     guard(injection, "inject_changes", lambda *_: True)
     guard(injection, "override_function_code", lambda *_: True)
     guard(inspect, "getsource", is_part_of_compiled_code)
-    guard(sys, "settrace", bool)
-    guard(sys, "setprofile", bool)
+    guard(sys, "settrace", _is_of_a_test)
+    guard(sys, "setprofile", _is_of_a_test)
     guard(mock._patch, "__enter__", lambda patcher: is_part_of_compiled_code(patcher.getter()))
     guard(pytest.MonkeyPatch, "setattr", lambda _, target, *__: is_part_of_compiled_code(_find_owner(target)))
+
+
+def _is_of_a_test(function: object) -> bool:
+    return str(getattr(function, "__module__", "")).startswith("tests.")  # refjs itself traces to deliver Ctrl-C.
 
 
 def _find_owner(target: object) -> object:
