@@ -24,6 +24,8 @@ from tests.released_server import followed
 _TIMEOUT_SECONDS: Final = 30.0
 _PAUSE_SECONDS: Final = 0.02
 _PONG: Final = b"PONG\r\n"
+_REQUEST_INFO: Final = b"\r\nNats-Request-Info: "
+"""This header has an ``rtt`` only after it has been measured. For a leaf node, nats-server needs about a second."""
 _REPLY: Final = re.compile(rb"^H?MSG \S+ \S+ (\S+) \d+(?: \d+)?\r\n", re.MULTILINE)
 
 _UNSEEN: Final = (
@@ -103,7 +105,7 @@ def _play(stage: Stage, lines: Sequence[str], cast: dict[str, Speaker]) -> list[
             for name in sorted(heard):
                 if heard[name]:
                     _remember(cast[name], heard[name])
-                    notes.append(f"{line} -> {name} {_seen(heard[name])!r}")
+                    notes.append(f"{line} -> {name} {describe_frames(heard[name])!r}")
     return notes
 
 
@@ -113,18 +115,18 @@ def _remember(speaker: Speaker, heard: bytes) -> None:
         speaker.last_reply = replies[-1]
 
 
-def _seen(heard: bytes) -> str:
+def describe_frames(heard: bytes) -> str:
     """Return the frames in sorted order, because their order across a client's subscriptions is undefined."""
     return b"".join(sorted(map(_comparable, _frames(heard)))).decode("latin-1")
 
 
 def _comparable(frame: bytes) -> bytes:
-    """Return a frame with its variable parts masked, and without its sizes if they include a masked part."""
+    """Return a frame with its variable parts masked, and without its sizes if they can include one."""
     head, end, rest = frame.partition(b"\r\n")
     shown = rest
     for pattern, mask in _UNSEEN:
         head, shown = pattern.sub(mask, head), pattern.sub(mask, shown)
-    if shown != rest:
+    if shown != rest or _REQUEST_INFO in rest:
         head = b" ".join(head.split()[: -2 if head.startswith(b"HMSG") else -1])
     return b" ".join(head.split()) + end + shown
 
