@@ -269,14 +269,21 @@ class _Visit:
                 (b"UPDATE", realm.jwt(self._site.spare_account)),
                 (b"DELETE", realm.deletion(self._site.accounts["B"])),
             ):
-                lines = system.exchange(
-                    b"PUB $SYS.REQ.CLAIMS.%b reply %d\r\n%b\r\n" % (subject, len(body), body.encode())
-                )
-                lines += system.exchange()
-                self._note(
-                    f"claims {subject!r}", json.loads(lines[-1]) if lines[-1:] and lines[-1][:1] == b"{" else lines
-                )
+                self._observe_claims_request(system, subject, body.encode())
             self.seen["stored JWTs"] = sorted(each.name for each in Path(self.options.resolver.directory).iterdir())
+
+    def _observe_claims_request(self, system: Peer, subject: bytes, body: bytes) -> None:
+        """Wait for the response of each server with a resolver, so that none is taken for that of the next request."""
+        lines = system.exchange(b"PUB $SYS.REQ.CLAIMS.%b reply %d\r\n%b\r\n" % (subject, len(body), body))
+        lines += system.exchange()
+        responders = 2 if self._is_clustered else 1
+        while sum(line.startswith(b"{") for line in lines) < responders and (more := system.await_lines()):
+            lines += more
+        responses = [json.loads(line) for line in lines if line.startswith(b"{")]
+        for response in responses:
+            self._note(f"claims {subject!r} on {response['server']['name']}", response)
+        if not responses:
+            self._note(f"claims {subject!r}", lines)
 
     def _observe_files(self, client: Peer) -> None:
         options = self.options
