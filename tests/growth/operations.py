@@ -157,7 +157,7 @@ def _scale_down_others(state: State) -> None:
 
 def _give_up_pending(state: State) -> None:
     state.client.pub("$JS.API.CONSUMER.MSG.NEXT.S.EACH", b"1", "inbox")
-    _wait(SECOND)(state)
+    _wait(2 * SECOND)(state)  # The checkpoints for the consumer's update begin after one second, and must all count.
 
 
 def _create_consumer_by_time(state: State) -> None:
