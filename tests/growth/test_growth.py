@@ -33,6 +33,7 @@ _FORMER_FAULTS: Final = {
         "publish, atomic batch with an expected wildcard",
     ],
     Setup(("keys",)): ["publish, every key", "direct get, every key"],
+    Setup(("keys",), replicas=3): ["checkpoint"],
     Setup(("filters", "keys"), storage="memory"): ["publish, every key with waiting pulls", "pull, many filters"],
     Setup(("readers", "messages"), storage="memory"): ["purge, filter", "publish, burst at max_msgs"],
     Setup(("subscriptions",), storage="memory", settings="many permissions"): ["connect and leave"],

@@ -55,6 +55,24 @@ def test_snapshots_get_rarer_as_the_stream_grows() -> None:
 
 @pytest.mark.req("CLU-REC-001")
 @pytest.mark.long
+def test_small_stream_with_a_large_checkpoint_writes_few_snapshots() -> None:
+    """The snapshots of a stream with many consumers and one message take less space than its log entries."""
+    net = cluster(size=1, compact_entries=50)
+    client = net.connect("n1")
+    client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "max_msgs": 1})
+    for name in [f"C{number}" for number in range(100)]:
+        client.api(f"CONSUMER.CREATE.S.{name}", {"stream_name": "S", "config": {"durable_name": name}})
+    made = {snapshots(net, "n1")}
+    for _ in range(20):
+        publish(net, client, 50, KIB // 2)
+        made.add(snapshots(net, "n1"))
+    size = net.find_raft_groups("/S-")["n1"].stream_body_store.checkpoint_size
+    assert size > 32 * KIB
+    assert 0 < (len(made) - 1) * size < 20 * 50 * KIB // 2
+
+
+@pytest.mark.req("CLU-REC-001")
+@pytest.mark.long
 def test_a_log_of_large_messages_stays_short() -> None:
     """A stream that retains little has no large log, even if it gets only a few large messages."""
     net = cluster(size=1)

@@ -315,7 +315,7 @@ class Group:
         return entries >= entries_max or (entries > 0 and self.raft.state.store.entries_size >= large)
 
     def is_worth_a_snapshot(self, size: int) -> bool:
-        """Return whether the log is large enough to justify writing a snapshot of ``size`` bytes.
+        """Return whether the log is large enough to justify a snapshot of a stream with ``size`` bytes.
 
         The compaction threshold grows with the snapshot's size, so large snapshots are written rarely. Each member of a
         group uses a different threshold so that the members do not all compact at the same time.
@@ -325,8 +325,11 @@ class Group:
         raft = self.raft
         position = raft.peers.index(raft.me) if raft.me in raft.peers else 0
         if self.body_store is not None:
-            least = self.work.log_bytes // 4
-            size = min(size, max(least, 2 * scale_segment_size(size), 4 * self.body_store.checkpoint_size))
+            sizes, checkpoint_size = self.body_store.sizes, self.body_store.checkpoint_size
+            size = min(size, max(self.work.log_bytes // 4, 2 * scale_segment_size(size)))
+            # Consumers and subjects can make the checkpoint of a small stream large. A small checkpoint costs little.
+            if checkpoint_size >= sizes.inline_snapshot_bytes:
+                size = max(size, sizes.segment_checkpoints * checkpoint_size)
         return 8 * raft.state.store.entries_size >= (4 + position) * size
 
     def has_other_voters(self) -> bool:
