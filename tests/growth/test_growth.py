@@ -22,7 +22,7 @@ _FORMER_FAULTS: Final = {
         "ack, oldest in progress",
         "consumer update, ack_wait",
     ],
-    Setup(("consumers",)): ["stream delete, waiting pulls"],
+    Setup(("consumers",)): ["stream delete, waiting pulls", "timers"],
     Setup(("consumers",), replicas=3): ["step down"],
     Setup(("streams",), replicas=3): ["account info", "meta step down"],
     Setup(("subjects",)): [

@@ -93,13 +93,13 @@ from refjs.core.types.units import Nanos, Seq, Subject
 _EVERYTHING: Final[list[Subject]] = [b">"]
 
 
-def checkpoint_with_index(store: MessageStore, around: tuple[bytes, bytes], subjects: bytes) -> bytes:
-    """Build a checkpoint from the index of ``store``, ``checkpoint_prefix_and_suffix`` and ``encode_subjects``."""
+def checkpoint_with_index(store: MessageStore, around: tuple[bytes, bytes], subjects: bytes) -> list[bytes]:
+    """Return a checkpoint's parts from ``store``, ``checkpoint_prefix_and_suffix`` and ``encode_subjects``."""
     writer = Writer()
     writer.u64(_INDEX_VERSION)
     writer.write_raw_bytes(around[0])
     paging.save_all_and_write_index(store, writer)
-    return b"".join([writer.to_bytes(), subjects, around[1]])  # The writer would copy these large parts twice.
+    return [writer.to_bytes(), subjects, around[1]]  # The writer would copy these large parts twice.
 
 
 @final
@@ -687,6 +687,10 @@ class Replica:
         ``from_index_checkpoint`` rebuilds a replica from the checkpoint. Unlike ``snapshot``, the ``index`` method
         writes every message to disk.
         """
+        return b"".join(self.encode_index_parts())
+
+    def encode_index_parts(self) -> list[bytes]:
+        """Do the same as ``index``, but do not join the parts, which would copy them."""
         before, after, subjects = self.encoded or finish(self._encode_parts())
         return checkpoint_with_index(self.stream.store, (before, after), subjects)
 
@@ -709,8 +713,9 @@ class Replica:
         before, after = Writer(), Writer()
         before.u64(self.revision)
         before.write_bool(self.restoring)
+        after.write_raw_bytes(expiry)
         yield from self._write_rest(after)
-        return before.to_bytes() + head, expiry + after.to_bytes()
+        return before.to_bytes() + head, after.take_bytes()
 
     @classmethod
     def from_index_checkpoint(cls, data: bytes, profile: Profile, body_store: BodyStore) -> Replica:

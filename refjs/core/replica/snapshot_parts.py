@@ -199,4 +199,4 @@ class SnapshotBuilder:
         store.pass_over(last_seq + 1)
         store.first_seq, store.last_ts = first_seq, last_ts if is_stamped else None
         before, after = reader.read_blob_list()
-        return lambda: checkpoint_with_index(store, (before, after), finish(encode_subjects(store)))
+        return lambda: b"".join(checkpoint_with_index(store, (before, after), finish(encode_subjects(store))))

@@ -551,13 +551,13 @@ class StreamLog(Log[GroupEntry]):
         segments.usage.record_end_index_and_seq(segments.number, segments.next_index, stream.store.last_seq)
         segments.advance()
         self._has_moved = False
-        checkpoint = self.replica.index()
+        parts = self.replica.encode_index_parts()
         self._fallback_index, self._checkpoint_index = self._checkpoint_index, segments.next_index
-        self._checkpoint_size = len(checkpoint)
+        self._checkpoint_size = sum([len(part) for part in parts])
         self._segment_min = max(self._sizes.segment_bytes, scale_segment_size(stream.store.bytes))
-        self._headroom.reserve_for_checkpoint(len(checkpoint))
-        segments.roll_segment(checkpoint, most=most)
-        self._checkpoint_config, self._overhead = stream.config, segments.size - len(checkpoint)
+        self._headroom.reserve_for_checkpoint(self._checkpoint_size)
+        segments.roll_segment(*parts, most=most)
+        self._checkpoint_config, self._overhead = stream.config, segments.size - self._checkpoint_size
         segments.usage.record_msg_id_range(segments.number, stream.msg_id_seq_bounds())
 
     def checkpoint_at_shutdown(self) -> None:

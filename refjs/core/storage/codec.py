@@ -102,6 +102,10 @@ class Writer:
         """Return all bytes written so far."""
         return bytes(self._out)
 
+    def take_bytes(self) -> bytes:
+        """Return all bytes written so far without copying them, and empty the writer."""
+        return self._out.take_bytes()
+
 
 _SHORT: Final = [
     bytes((value,)) if value < _MORE else bytes((value & 0x7F | _MORE, value >> 7)) for value in range(4096)

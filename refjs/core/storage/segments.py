@@ -526,8 +526,8 @@ class Segments:
         self._file, self.salt = self.name(self.number), self._salt_for_segment(self.number)
         self.size = self._written = HEADER_SIZE
 
-    def roll_segment(self, checkpoint: bytes, *, beside_log: bool = False, most: int = ALL) -> None:
-        """Start a new segment file with ``checkpoint``, which is the state after applying all entries so far.
+    def roll_segment(self, *checkpoint: bytes, beside_log: bool = False, most: int = ALL) -> None:
+        """Start a new segment file with the parts of ``checkpoint``, which is the state after all entries so far.
 
         ``beside_log`` has the same meaning as for ``start_segment``. Only the first ``most`` bytes are written at once.
         """
@@ -541,10 +541,10 @@ class Segments:
             self.advance()
         self._is_advanced = False
         if beside_log:
-            self._gathered, self._written, self.former = [self._encode_header(0, b"")], 0, 0
+            self._gathered, self._written, self.former = [self._encode_header(0, [])], 0, 0
             return
-        content = b"" if self.names.serial_for_number(self.number) == 1 else self._encode_checkpoint(checkpoint)
-        parts = [*self._gathered, content, _SIZE.pack(len(content)) if content else b""]
+        content = [] if self.names.serial_for_number(self.number) == 1 else self._encode_checkpoint(checkpoint)
+        parts = [*self._gathered, *content, _SIZE.pack(sum([len(part) for part in content])) if content else b""]
         size, self._gathered, self._locations = sum([len(part) for part in parts]), [], []
         self._unwritten += [memoryview(part) for part in (self._encode_header(size, content), *parts) if part]
         self.write_checkpoint_part(most)
@@ -556,7 +556,7 @@ class Segments:
         self.usage.set_final_size(self.number, self.size)
         self._uncompressed[self.number] = None
         self._allocate_segment()
-        self._gathered, self._written = [self._encode_header(0, b"")], 0
+        self._gathered, self._written = [self._encode_header(0, [])], 0
 
     def encode_usage_counts(self, writer: Writer) -> None:
         """Encode the usage counts for ``start_segment``, which will treat the current segment as complete."""
@@ -568,16 +568,19 @@ class Segments:
         self.usage.encode_into(writer)
         self.usage.mark_segment_appendable(self.number)
 
-    def _encode_header(self, size: int, checkpoint: bytes) -> bytes:
+    def _encode_header(self, size: int, checkpoint: list[bytes]) -> bytes:
         serial, is_sealed = self.names.serial_for_number(self.number), self._cipher is not None
-        head = _HEADER.pack(_MAGIC, VERSION, is_sealed, serial, self.next_index, size, crc32(checkpoint, self.salt))
+        checksum = self.salt
+        for part in checkpoint:
+            checksum = crc32(part, checksum)
+        head = _HEADER.pack(_MAGIC, VERSION, is_sealed, serial, self.next_index, size, checksum)
         return head + _CHECK.pack(crc32(head))
 
-    def _encode_checkpoint(self, state: bytes) -> bytes:
+    def _encode_checkpoint(self, state: tuple[bytes, ...]) -> list[bytes]:
         writer = Writer()
         self.usage.encode_into(writer)
-        content, context = writer.to_bytes() + state, CONTEXT.pack(self.names.serial_for_number(self.number), 0)
-        return content if self._cipher is None else self._cipher.seal(content, context)
+        parts, context = [writer.to_bytes(), *state], CONTEXT.pack(self.names.serial_for_number(self.number), 0)
+        return parts if self._cipher is None else [self._cipher.seal(b"".join(parts), context)]
 
     def remove_marked_for_deletion(self, among: list[int] | None = None) -> None:
         """Remove the segment files that are marked for deletion.

@@ -100,7 +100,7 @@ def encode_checkpoint_head_tail(stream: Stream) -> Steps[tuple[bytes, bytes]]:
     before, after = Writer(), Writer()
     yield from _write_stream_metadata(before, stream)
     yield from stream.expiry.write(after)
-    return before.to_bytes(), after.to_bytes()
+    return before.to_bytes(), after.take_bytes()
 
 
 def read_stream_checkpoint(reader: Reader, profile: Profile, body_store: BodyStore) -> Stream:
