@@ -105,7 +105,7 @@ def test_moved_replica_in_the_zone_of_another_is_a_violation() -> None:
     tags = {f"n{number}": (f"zone:{number % 3}",) for number in range(1, 7)}
     setup = Setup(6, quicker=8, tags=tags, unique_tag="zone:", without_jetstream=1)
     plan = Plan(4_000, 12_000, (Move(3_000, 100, "ORDERS", "n3"),), (AddStream(2_500),), setup)
-    bug = Patch("refjs.core.cluster.groups.logs", "if each.server in beside]", "if False]")
+    bug = Patch("refjs.core.cluster.groups.replica_placement", "if each.server in beside]", "if False]")
 
     assert list_violated(run(SCENARIOS["fuzz"], 1, plan)) == []
     with apply_mutants(mutant_from_patch(bug)):
