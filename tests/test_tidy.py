@@ -1,5 +1,7 @@
 """The repository keeps the project's code rules, and each rule detects code that breaks it."""
 
+import fnmatch
+import gc
 import re
 import tomllib
 from collections.abc import Callable, Iterator
@@ -15,12 +17,26 @@ from tools.tidy import ROOT, Contracts, Source, sources
 
 SHIPPED: Final = sources("refjs", "sim", "models")
 CORE: Final = [source for source in SHIPPED if source.is_core]
-ALL: Final = [*SHIPPED, *sources("tests", "tools", "benchmarks")]
+TESTS: Final = sources("tests")
+TOOLS: Final = sources("tools", "benchmarks")
+ALL: Final = [*SHIPPED, *TESTS, *TOOLS]
+"""A ``Source`` keeps its syntax tree, so the tests share these objects to parse each file only once."""
 TEXTS: Final = ("*.py", "*.md", "*.toml", "*.txt", "*.json", "*.ipynb", "Makefile", "run")
 BUILT: Final = frozenset({".venv", "venv", ".git", "build", "demo", ".hypothesis", ".mypy_cache", ".ruff_cache"})
 OF_ONE_MACHINE: Final = re.compile(r"(?<![\w.~])/(?:work|root|home|Users)/\w")
 
 Rule = Callable[[Source], Iterator[str]]
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _hide_trees_from_the_garbage_collector() -> Iterator[None]:
+    """Pause the collector, and free the syntax trees afterwards. Each full collection would scan all their nodes."""
+    gc.disable()
+    yield
+    for source in ALL:
+        for cached in ("tree", "nodes"):
+            vars(source).pop(cached, None)
+    gc.enable()
 
 
 def broken(rule: Rule, files: list[Source]) -> str:
@@ -54,7 +70,7 @@ def test_compiled_modules_outside_the_core_have_no_uncompilable_code() -> None:
 @pytest.mark.long
 def test_nothing_is_multiplied_by_a_boolean() -> None:
     """Optional texts, items and amounts are written with ``if``."""
-    assert broken(tidy.boolean_multiplication, [*SHIPPED, *sources("tools", "benchmarks")]) == ""
+    assert broken(tidy.boolean_multiplication, [*SHIPPED, *TOOLS]) == ""
 
 
 @pytest.mark.long
@@ -82,27 +98,31 @@ def test_public_classes_and_functions_have_docstrings() -> None:
 @pytest.mark.long
 def test_every_test_has_a_docstring() -> None:
     """Every test has a docstring that states its property."""
-    assert broken(tidy.test_docstring, sources("tests")) == ""
+    assert broken(tidy.test_docstring, TESTS) == ""
 
 
 @pytest.mark.long
 def test_no_test_relies_on_a_single_flush() -> None:
     """Tests wait for the server with ``flush_commands``. Programs that stand for a user's own code call the library."""
     exempt = ("tests/support/waiting.py", "tests/interop/programs/", "tests/conform_client/broken_driver.py")
-    tests = [source for source in sources("tests") if not source.name.startswith(exempt)]
+    tests = [source for source in TESTS if not source.name.startswith(exempt)]
     assert broken(tidy.single_flush, tests) == ""
 
 
 @pytest.mark.long
 def test_no_test_module_is_imported() -> None:
     """A file of tests can be deleted or split without a change to another."""
-    assert broken(tidy.test_module_import, sources("tests")) == ""
+    assert broken(tidy.test_module_import, TESTS) == ""
 
 
 @pytest.mark.long
 def test_no_file_contains_a_machine_specific_path() -> None:
     """No file names a path that exists only on its author's machine."""
-    paths = [path for pattern in TEXTS for path in ROOT.rglob(pattern) if not BUILT & set(path.relative_to(ROOT).parts)]
+    paths: list[Path] = []
+    for folder, subfolders, names in ROOT.walk():
+        subfolders[:] = [name for name in subfolders if name not in BUILT]
+        paths += [folder / name for pattern in TEXTS for name in fnmatch.filter(names, pattern)]
+    assert ROOT / "tests" / "conftest.py" in paths
     found = [str(path.relative_to(ROOT)) for path in paths if OF_ONE_MACHINE.search(path.read_text())]
     assert found == []
 
