@@ -2,11 +2,12 @@
 
 import sys
 from contextlib import closing
+from functools import partial
 from typing import Final
 
 import pytest
 
-from refjs.conform.hunting import fatal
+from refjs.conform.hunting import fatal, reproduction
 from refjs.conform.hunting.cases import Need
 from refjs.conform.hunting.comparisons import Target
 from refjs.conform.hunting.crashes import CrashExaminer
@@ -38,6 +39,7 @@ def _play(trace: Trace) -> Task[None]:
 def test_trace_that_stalls_the_api_is_reported_as_a_hang_and_reproduced(monkeypatch: pytest.MonkeyPatch) -> None:
     """The server runs again afterwards. The request without a response is not the one to blame."""
     monkeypatch.setattr(fatal, "IDLE_TIMEOUT", SECOND // 2)
+    monkeypatch.setattr(reproduction, "require_api_responsive", partial(require_api_responsive, timeout=SECOND))
     sent, trace = list[Message](), _build_trace("INFO", "STREAM.NAMES", "STREAM.LIST")
     task = Search(Need.NOTHING, "", _STALLING, DEFAULT.release, 1, 60.0)
     examiner = CrashExaminer(task, sent.append, CulpritShrinker(lambda: False), lambda: False)
