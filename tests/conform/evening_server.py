@@ -241,11 +241,18 @@ def add_consumer(session: Session, words: list[str], body: dict[str, Any]) -> di
     return {"type": kind, "stream_name": words[2], "name": name, "config": body["config"]}
 
 
+def refuse_listing(_session: Session, words: list[str], _body: dict[str, Any]) -> dict[str, Any]:
+    """STREAM.LIST and STREAM.NAMES. The suite sends them around each run, and would wait for a missing response."""
+    return refused(f"stream_{words[1].lower()}", "not implemented")
+
+
 HANDLERS: Final[dict[str, Handler]] = {
     "STREAM.CREATE": create,
     "STREAM.INFO": look,
     "STREAM.PURGE": purge,
     "STREAM.DELETE": delete,
+    "STREAM.LIST": refuse_listing,
+    "STREAM.NAMES": refuse_listing,
     "CONSUMER.CREATE": add_consumer,
 }
 
