@@ -59,7 +59,8 @@ def test_bug_of_the_control_does_not_fail_a_run(tmp_path: Path, candidate: str, 
 
 def test_hunt_without_time_for_its_traces_is_inconclusive(tmp_path: Path) -> None:
     """The control takes longer to start than the budget lasts."""
-    slow = shlex.join(["sh", "-c", f"sleep 6; exec {_GOOD}"])
+    # The first start only reads the control's version, before the searches get their time. It needs no delay.
+    slow = shlex.join(["sh", "-c", f"mkdir {shlex.quote(str(tmp_path / 'started'))} || sleep 6; exec {_GOOD}"])
     arguments = "hunt", "--start", _GOOD, "--control", slow, "--random-only", "--budget", "1s", "--level", "core"
     code, report, shown = run_conform(tmp_path, *arguments)
     assert (code, report["verdict"], report["deviations"]) == (Exit.INCONCLUSIVE, "inconclusive", [])
