@@ -148,9 +148,13 @@ def test_saved_trace_with_a_restart_needs_the_start_option(tmp_path: Path, capsy
 def test_random_traces_combine_streams_and_consumers() -> None:
     """The traces of ``--random`` have lists, account info, limits and purges alongside consumers."""
     fixed = {**ANY_SERVER, Option.JETSTREAM: True}
-    seen = features_of_steps([step for number in range(300) for step in random_trace(1, number, fixed).steps])
-    assert {"CONSUMER.NAMES", "CONSUMER.LIST", "INFO", "STREAM.UPDATE", "DIRECT.GET", "STREAM.PURGE filter"} <= seen
-    assert {"STREAM.CREATE max_age", "STREAM.CREATE max_bytes", "publish Nats-Rollup", "ack -NAK"} <= seen
+    missing = {"CONSUMER.NAMES", "CONSUMER.LIST", "INFO", "STREAM.UPDATE", "DIRECT.GET", "STREAM.PURGE filter"}
+    missing |= {"STREAM.CREATE max_age", "STREAM.CREATE max_bytes", "publish Nats-Rollup", "ack -NAK"}
+    for number in range(300):
+        missing -= features_of_steps(random_trace(1, number, fixed).steps)
+        if not missing:
+            break
+    assert missing == set()
 
 
 def test_budget_ends_a_run_that_can_be_resumed(
