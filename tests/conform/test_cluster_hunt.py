@@ -164,12 +164,15 @@ def test_random_traces_show_that_a_new_leader_forgets_delivery_counts() -> None:
     traces = [rewrite_trace(random_trace(1, number, CONSUMERS), environment, 1).trace for number in range(12)]
     found: list[TraceDeviation | None] = []
 
-    def play() -> Task[None]:
-        found.extend((yield Batch(traces)))
+    def play(played: Trace) -> Task[None]:
+        found.extend((yield Batch([played])))
+
+    def is_shown() -> bool:
+        return any(each and each.mismatch.place.endswith(".num_redelivered") for each in found)
 
     with closing(Target("", strict=False, commands=[FORGETFUL, REFJS]).make_scheduler(Need.CLUSTER)) as scheduler:
-        scheduler.run(iter([play()]))
-    assert any(each and each.mismatch.place.endswith(".num_redelivered") for each in found)
+        scheduler.run(map(play, traces), is_shown)
+    assert is_shown()
 
 
 @pytest.mark.long
