@@ -31,14 +31,21 @@ from tests.support.toolchains import nats_command
 KINDS = pytest.mark.parametrize("kind", [pytest.param(RealServer, marks=pytest.mark.peer), RefjsServer])
 
 
-def call_api(url: str, endpoint: str, body: str = "") -> bytes:
+def call_api(url: str, endpoint: str, body: str = "", seconds: float = 5) -> bytes:
     async def attempt() -> bytes:
         async with await nats.connect(url) as client:
-            if b'"error"' in (response := (await client.request(endpoint, body.encode(), 5)).data):
+            if b'"error"' in (response := (await client.request(endpoint, body.encode(), seconds)).data):
                 raise nats.errors.Error(response)
             return response
 
     return asyncio.run(retry(attempt))
+
+
+def wait_for_cluster(url: str) -> None:
+    """Wait until the meta leader can place a stream on all three servers."""
+    call_api(url, "$JS.API.STREAM.NAMES", seconds=0.5)  # A request before the first election may get no response.
+    call_api(url, "$JS.API.STREAM.CREATE.ready", '{"name": "ready", "num_replicas": 3}')
+    call_api(url, "$JS.API.STREAM.DELETE.ready")
 
 
 @contextmanager
@@ -81,8 +88,7 @@ def test_page_moves_off_its_killed_server_and_names_it_until_it_returns(kind: ty
     """The page has only that server's URL, and no stream names the server."""
     with ClusterProcesses(kind, 3) as cluster:
         victim = cluster.servers["n1"]
-        call_api(victim.url, "$JS.API.STREAM.CREATE.ready", '{"name": "ready", "num_replicas": 3}')
-        call_api(victim.url, "$JS.API.STREAM.DELETE.ready")
+        wait_for_cluster(victim.url)
         with open_page(victim.url) as poll:
             poll(lambda found: is_ok(found) and len(found["members"]) == 3)
             victim.kill()
@@ -116,8 +122,7 @@ def test_watch_goes_on_through_another_server_and_names_the_killed_one(kind: typ
     """The server holds no stream."""
     with ClusterProcesses(kind, 3) as cluster, ExitStack() as stack:
         victim, memory = cluster.servers["n1"], Memory()
-        call_api(victim.url, "$JS.API.STREAM.CREATE.ready", '{"name": "ready", "num_replicas": 3}')
-        call_api(victim.url, "$JS.API.STREAM.DELETE.ready")
+        wait_for_cluster(victim.url)
 
         def connect() -> Any:  # noqa: ANN401 - the connections
             return stack.enter_context(open_server_connections(parse_flags("-s", victim.url), memory))
