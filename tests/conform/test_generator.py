@@ -12,7 +12,7 @@ import pytest
 
 import refjs
 from refjs.conform.generator.draft import Draft, Option
-from refjs.conform.generator.generate import ANY_SERVER, WITH_RESTARTS, generate_trace, random_trace
+from refjs.conform.generator.generate import ANY_SERVER, OPERATIONS, WITH_RESTARTS, generate_trace, random_trace
 from refjs.conform.generator.streams import get_message
 from refjs.conform.hunting.symptoms import short_step_name
 from refjs.conform.language.endpoint import api_endpoint_of_subject
@@ -76,7 +76,10 @@ def test_generator_covers_every_endpoint_field_and_header(monkeypatch: pytest.Mo
 
     monkeypatch.setattr(Struct, "read_into", spy)
     monkeypatch.setattr(Draft, "happens", lambda draft, odds: happens(draft, odds and max(odds, 0.3)))
-    rare = {**ANY_SERVER, **dict.fromkeys((Option.JETSTREAM, Option.BOUNDARIES, Option.COPIES), True)}
+    likelier = [each._replace(weight=each.weight and max(each.weight, 8)) for each in OPERATIONS]
+    monkeypatch.setattr("refjs.conform.generator.generate.OPERATIONS", likelier)
+    # The configuration in a restore request has a table of its own, and each of its fields needs a backup.
+    rare = {**ANY_SERVER, **dict.fromkeys((Option.JETSTREAM, Option.BOUNDARIES, Option.COPIES, Option.BACKUP), True)}
     for number in range(4000):
         missing.difference_update(*map(_drawn, random_trace(1, number, rare if number % 2 else {}).steps))
         if not missing:
