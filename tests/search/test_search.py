@@ -1,5 +1,7 @@
 """The search shrinks and saves each kind of failure once, and reports the features that never met."""
 
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 
@@ -18,6 +20,8 @@ from tests.search.in_process import search
 from tests.search.judge import Judge, Verdict
 from tests.search.pairs import Pairs, features_of
 from tests.search.server_coverage import share_by_file
+
+type _Reproduction = Callable[[upstream_bugs.Client], tuple[object, object]]
 
 
 def _reject_publishes(played: Trace, _seed: int) -> Verdict:
@@ -53,14 +57,32 @@ def test_coverage_is_the_share_of_statements_in_executed_blocks() -> None:
     assert share_by_file(profile) == {"a.go": 0.75, "b.go": 0.0}
 
 
+def _list_absent_bugs(binary: Path, bugs: Sequence[_Reproduction]) -> list[str]:
+    """Run the reproductions concurrently. Each gets its own server, because a concurrent restore can crash one."""
+    if release_of(binary) != (2, 15, 4):
+        pytest.skip("the reproductions are for nats-server 2.15.4")
+
+    def reproduce(bug: _Reproduction) -> tuple[object, object]:
+        with RealServer(binary=binary) as server, closing(upstream_bugs.Client(server.port)) as client:
+            return bug(client)
+
+    with ThreadPoolExecutor(6) as pool:
+        results = zip(bugs, pool.map(reproduce, bugs), strict=True)
+    return [bug.__name__ for bug, (actual, expected) in results if actual == expected]
+
+
 @pytest.mark.peer
 def test_the_reproductions_show_their_bugs_on_nats_server(nats_server_binary: Path) -> None:
     """A release that fixes one of them must also lose its entry in the list of known bugs."""
-    if release_of(nats_server_binary) != (2, 15, 4):
-        pytest.skip("the reproductions are for nats-server 2.15.4")
-    with RealServer(binary=nats_server_binary) as server, closing(upstream_bugs.Client(server.port)) as client:
-        results = {bug.__name__: bug(client) for bug in upstream_bugs.BUGS}
-    assert [name for name, (actual, expected) in results.items() if actual == expected] == []
+    bugs = [each for each in upstream_bugs.BUGS if each not in upstream_bugs.RACES]
+    assert _list_absent_bugs(nats_server_binary, bugs) == []
+
+
+@pytest.mark.slow
+@pytest.mark.peer
+def test_the_reproductions_of_races_show_their_bugs_on_nats_server(nats_server_binary: Path) -> None:
+    """No client can force the order that these bugs need, so this test can fail by chance."""
+    assert _list_absent_bugs(nats_server_binary, upstream_bugs.RACES) == []
 
 
 def test_recurring_schedule_fires_at_the_same_time_in_the_simulator() -> None:

@@ -378,6 +378,8 @@ BUGS: Final[tuple[Callable[[Client], tuple[object, object]], ...]] = (
     restore_low_ack_floor,
 )
 """Each function returns the actual and the expected result."""
+RACES: Final = (read_high_sequence, consume_from_time_after_skip, mirror_beyond_end)
+"""The bugs that depend on the timing of the server's goroutines, and are therefore absent in some runs."""
 
 RESTART_BUGS: Final[dict[Callable[..., object], object]] = {
     recover_counters: [None, None],
