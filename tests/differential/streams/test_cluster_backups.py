@@ -2,6 +2,7 @@
 
 import json
 import time
+from itertools import takewhile
 from typing import Final
 
 import pytest
@@ -34,18 +35,16 @@ DURING: Final = (
 """The requests that are sent for a stream during its restore."""
 
 
-def _await_cluster(requester: Requester) -> None:
-    """Wait until an R3 stream can be created. Before that, requests may get no response at all."""
+def _await_config(requester: Requester, endpoint: str, request: bytes = b"") -> None:
+    """Repeat a request until a response has a configuration. A premature request may get no response at all."""
+    reply = b"_R." + endpoint.replace(".", "_").encode()
 
     def works() -> bool:
-        wanted = b'{"name":"E","subjects":["e"],"num_replicas":3}'
-        requester.publish("$JS.API.STREAM.CREATE.E", b"_R.ready", wanted)
+        requester.publish(f"$JS.API.{endpoint}", reply, request)
         time.sleep(0.2)
         requester.publish("nobody.listens", b"_R.mark")
-        subject, body = requester.receive()
-        while subject != b"_R.mark" and b'"config"' not in body:
-            subject, body = requester.receive()
-        return subject == b"_R.ready"
+        responses = list(takewhile(lambda each: each[0] != b"_R.mark", iter(requester.receive, None)))
+        return any(subject == reply and b'"config"' in body for subject, body in responses)
 
     until(works)
 
@@ -74,12 +73,14 @@ def _restored(requester: Requester, name: str, replicas: int) -> object:
     consumer: dict[str, Json] = {}
 
     def complete() -> bool:
-        listed = requester.ask(f"CONSUMER.LIST.{name}")["consumers"]  # A premature info request gets no reply.
+        listed = requester.ask(f"CONSUMER.LIST.{name}")["consumers"]
         for each in listed if isinstance(listed, list) else []:
             if isinstance(each, dict) and each["name"] == "C":
                 consumer.update(each)
         return "config" in consumer
 
+    # nats-server delays a list by 4 s if one of its consumers has no leader yet.
+    _await_config(requester, f"CONSUMER.INFO.{name}.C")
     until(complete)
     keys = sorted(end["config"]["metadata"])
     return list(end), keys, state["messages"], state["last_seq"], consumer["config"], consumer["num_ack_pending"]
@@ -90,7 +91,7 @@ def _play(cluster: ClusterProcesses) -> list[object]:
     said: list[object] = []
     for name, server in cluster.servers.items():
         with Requester((server.host, server.port)) as requester:
-            _await_cluster(requester)
+            _await_config(requester, "STREAM.CREATE.E", b'{"name":"E","subjects":["e"],"num_replicas":3}')
             said += [_restored(requester, f"{name}R{replicas}".upper(), replicas) for replicas in (1, 3)]
             if name == "n2":
                 said += [error_of(requester.ask("STREAM.RESTORE.X", {"config": each, "state": {}})) for each in REFUSED]
