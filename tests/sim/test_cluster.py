@@ -65,7 +65,7 @@ def test_ack_before_sync_is_detected_as_data_loss() -> None:
     """Servers that acknowledge data before it is durable lose it in a power failure, and P3 reports that."""
     hasty = partial(JetStreamCluster, rules=RaftRules(ack_before_sync=True))
     scenario = replace(SCENARIOS["power_failure"], deploy=hasty)
-    violated = {v.property_id for seed in (1, 2, 3) for v in run(scenario, seed).result.verdicts if not v.ok}
+    violated = (v.property_id for seed in (1, 2, 3) for v in run(scenario, seed).result.verdicts if not v.ok)
 
     assert "P3" in violated
 

@@ -159,6 +159,6 @@ def test_power_cuts_interrupt_writes_and_cause_retries(name: str) -> None:
 def test_power_cut_scenarios_detect_acks_before_sync(name: str, deploy: Deploy, found: str) -> None:
     """The checkers detect servers that acknowledge data before it is durable."""
     hasty = replace(SCENARIOS[name], deploy=deploy)
-    violated = {v.property_id for seed in range(5) for v in run(hasty, seed).result.verdicts if not v.ok}
+    violated = (v.property_id for seed in range(5) for v in run(hasty, seed).result.verdicts if not v.ok)
 
     assert found in violated
