@@ -3,6 +3,7 @@
 import json
 import os
 import signal
+import socket
 import subprocess
 import sys
 from collections.abc import Generator, Iterable
@@ -404,14 +405,18 @@ def test_malformed_scheduler_address_is_refused(capfd: pytest.CaptureFixture[str
 
 
 @pytest.mark.long
-def test_unreachable_dask_scheduler_gets_a_clear_error(capsys: pytest.CaptureFixture[str]) -> None:
+def test_unreachable_dask_scheduler_gets_a_clear_error(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
     """An address at which no scheduler listens gets a one-line error."""
     pytest.importorskip("distributed")
+    monkeypatch.setattr("refjs.search.dask_workers._CONNECT_SECONDS", 0.5)  # Dask retries until this timeout.
 
-    assert main(["sim", "campaign", "raft_group", "--seeds", "2", "--scheduler", "tcp://127.0.0.1:9"]) == 2
-    assert (
-        capsys.readouterr().err.splitlines()[-1] == "refjs sim: cannot connect to a Dask scheduler at tcp://127.0.0.1:9"
-    )
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        address = f"tcp://127.0.0.1:{reserved.getsockname()[1]}"
+        assert main(["sim", "campaign", "raft_group", "--seeds", "2", "--scheduler", address]) == 2
+    assert capsys.readouterr().err.splitlines()[-1] == f"refjs sim: cannot connect to a Dask scheduler at {address}"
 
 
 def test_a_campaign_runs_one_plan_with_every_seed(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
