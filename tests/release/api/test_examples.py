@@ -52,6 +52,7 @@ def test_example_prints_its_documented_output(example: Example, tmp_path: Path) 
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
     complaints = PROGRESS.sub("", done.stderr)
     assert (complaints, done.stdout) == ("", done.stdout if example.output is None else example.output)
+    assert done.returncode == 0
 
 
 def imported(code: str) -> set[tuple[str, str]]:

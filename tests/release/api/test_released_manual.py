@@ -8,6 +8,7 @@ from typing import Final
 
 import pytest
 
+from tests.release.api.documented_programs import EXAMPLES
 from tests.support.manual import API_PAGE, find_commands, find_python_blocks, is_accepted, read_programs
 from tests.support.released_refjs import PREVIOUS, check_out
 from tools.tidy import ROOT
@@ -40,8 +41,10 @@ def test_released_api_examples_run_unchanged(released: Path, tmp_path: Path) -> 
     blocks = find_python_blocks((released / API_PAGE).read_text("utf-8"))
     programs = [each for each in blocks if "RealServer" not in each and "start_server" not in each]
     assert programs
+    current = {each.code for each in EXAMPLES}  # test_examples.py runs these.
     for program in programs:
-        run_python(tmp_path, "-W", "error", "-c", program)
+        if program not in current:
+            run_python(tmp_path, "-W", "error", "-c", program)
 
 
 @pytest.mark.long
