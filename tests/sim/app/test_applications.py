@@ -25,13 +25,13 @@ MISTAKES = {
     "update_without_revision": ("is not in the cart", r"\$KV.carts.cart"),
 }
 """For each example, a part of its failure and a pattern for the line in the timeline that shows the cause."""
+REPLAYED = "retry_without_id"
+"""The example whose timeline is checked in the test of replays, so that its failure is shrunk only once."""
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("example", MISTAKES)
-def test_buggy_example_app_fails_with_a_short_timeline(example: str, capsys: pytest.CaptureFixture[str]) -> None:
-    """Each faulty example fails within 50 seeds, and a timeline of at most ten lines shows the cause."""
-    code, result = command(capsys, str(EXAMPLES / f"{example}.py"), "--seeds", "50")
+def assert_fails_with_a_short_timeline(example: str, capsys: pytest.CaptureFixture[str], *options: str) -> None:
+    """Search 50 seeds for the failure of an example, and check its timeline."""
+    code, result = command(capsys, str(EXAMPLES / f"{example}.py"), "--seeds", "50", *options)
 
     failure, cause = MISTAKES[example]
     assert (code, result["verdict"]) == (1, "safety")
@@ -39,6 +39,13 @@ def test_buggy_example_app_fails_with_a_short_timeline(example: str, capsys: pyt
     assert any(re.search(cause, line) for line in result["timeline"])
     assert any("FAULT" in line for line in result["timeline"])
     assert len(result["timeline"]) <= 10
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("example", [each for each in MISTAKES if each != REPLAYED])
+def test_buggy_example_app_fails_with_a_short_timeline(example: str, capsys: pytest.CaptureFixture[str]) -> None:
+    """Each faulty example fails within 50 seeds, and a timeline of at most ten lines shows the cause."""
+    assert_fails_with_a_short_timeline(example, capsys)
 
 
 @pytest.mark.parametrize("seeds", [pytest.param(4, marks=pytest.mark.long), pytest.param(1000, marks=pytest.mark.slow)])
@@ -53,7 +60,7 @@ def test_a_corrected_example_passes(example: str, seeds: int, capsys: pytest.Cap
 def test_a_saved_failure_replays_in_another_process(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Another process with another hash seed sends and receives the same bytes at the same times."""
     plan = tmp_path / "plan.yaml"
-    assert command(capsys, str(EXAMPLES / "retry_without_id.py"), "--out", str(plan))[0] == 1
+    assert_fails_with_a_short_timeline(REPLAYED, capsys, "--out", str(plan))
 
     words = [sys.executable, "-m", "refjs", "sim", "replay", str(plan)]
     environment = {**os.environ, "PYTHONHASHSEED": "7"}
