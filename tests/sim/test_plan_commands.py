@@ -117,7 +117,7 @@ def test_saved_run_replays_identically_unless_its_plan_is_edited(
 @pytest.mark.long
 def test_shrink_keeps_the_release_profile(capsys: pytest.CaptureFixture[str]) -> None:
     """``shrink --release`` finds the failure of a release, and the shrunk plan names that release."""
-    words = ["sim", "shrink", "power_failure", "--seed", "4"]
+    words = ["sim", "shrink", "raft_group", "--seed", "12"]
     assert main(words) == 2
     assert main([*words, "--release", "nats-2.15", "--json"]) == 1
     assert json.loads(capsys.readouterr().out)["plan"]["setup"]["release"] == "2.15.4"
