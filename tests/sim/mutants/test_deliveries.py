@@ -19,9 +19,10 @@ def list_violated(name: str, seed: int) -> list[str]:
     return [each.property_id for each in run(SCENARIOS[name], seed).result.verdicts if not each.ok]
 
 
-@pytest.mark.parametrize("name", ["deliveries", "deliveries_standalone"])
-def test_stops_lose_a_delivery_only_without_receipts(name: str) -> None:
+@pytest.mark.parametrize(("name", "known_seed"), [("deliveries", 4), ("deliveries_standalone", 1)])
+def test_stops_lose_a_delivery_only_without_receipts(name: str, known_seed: int) -> None:
     """Without receipts, the servers behave like 0.5.0, and one of the first plans violates C4."""
+    seeds = dict.fromkeys([known_seed, *range(1, 20)])  # A change to the simulator can move the loss to another seed.
     with apply_mutants(mutant_from_patch(NO_RECEIPTS)):
-        seed = next(seed for seed in range(1, 20) if "C4" in list_violated(name, seed))
+        seed = next(seed for seed in seeds if "C4" in list_violated(name, seed))
     assert list_violated(name, seed) == []
