@@ -4,12 +4,14 @@ import asyncio
 import contextlib
 import gc
 import random
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Final, final
 
 import nats
 import pytest
 from nats.errors import Error
+from nats.js import JetStreamContext
 from nats.js.errors import APIError
 
 from refjs.testing.peer import RefjsServer
@@ -26,6 +28,8 @@ class Witness:
     def __init__(self) -> None:
         self.stored: dict[int, bytes] = {}
         """The acknowledged payloads, by sequence."""
+        self.reused: list[int] = []
+        """The sequences that were acknowledged for more than one payload."""
         self.next = 0
         self.unsure: list[bytes] = []
         """Payloads that were sent but not acknowledged. They are sent again with the same ID."""
@@ -41,15 +45,37 @@ class Witness:
 
     def acknowledged(self, seq: int, body: bytes) -> None:
         """Record an ack. A sequence must always refer to the same message."""
-        assert self.stored.setdefault(seq, body) == body, f"sequence {seq} was given twice"
+        if self.stored.setdefault(seq, body) != body:
+            self.reused.append(seq)
+
+
+@contextlib.asynccontextmanager
+async def connect(url: str) -> AsyncIterator[JetStreamContext]:
+    """Yield a JetStream context, and raise ``TimeoutError`` as soon as the connection is lost.
+
+    nats-py would let every pending request wait for its own timeout.
+    """
+    deadline, is_working = asyncio.timeout(None), False
+
+    async def give_up() -> None:
+        if is_working:
+            deadline.reschedule(0)
+
+    client = await nats.connect(url, allow_reconnect=False, connect_timeout=5, closed_cb=give_up)
+    try:
+        async with deadline:
+            is_working = True
+            yield client.jetstream(timeout=2)
+    finally:
+        is_working = False
+        with contextlib.suppress(*TROUBLE):
+            await client.close()
 
 
 async def publish(url: str, witness: Witness) -> None:
     """Publish until the server is gone."""
-    client = await nats.connect(url, allow_reconnect=False, connect_timeout=5)
-    js = client.jetstream(timeout=2)
 
-    async def one() -> None:
+    async def one(js: JetStreamContext) -> None:
         body = witness.take()
         try:
             ack = await js.publish("kept.x", body, headers={"Nats-Msg-Id": body.decode()})
@@ -58,22 +84,17 @@ async def publish(url: str, witness: Witness) -> None:
             witness.unsure.append(body)
             raise
 
-    try:
+    async with connect(url) as js:
         while True:
-            results = await asyncio.gather(*[one() for _ in range(IN_FLIGHT)], return_exceptions=True)
+            results = await asyncio.gather(*[one(js) for _ in range(IN_FLIGHT)], return_exceptions=True)
             for result in results:
                 if isinstance(result, BaseException):
                     raise result
-    finally:
-        with contextlib.suppress(*TROUBLE):
-            await client.close()
 
 
 async def consume(url: str, witness: Witness) -> None:
     """Fetch and acknowledge until the server is killed. A confirmed ack must be permanent."""
-    client = await nats.connect(url, allow_reconnect=False, connect_timeout=5)
-    js = client.jetstream(timeout=2)
-    try:
+    async with connect(url) as js:
         subscription = await js.pull_subscribe("kept.>", durable="reader", stream="KEPT")
         while True:
             ack_floor = (await subscription.consumer_info()).ack_floor
@@ -86,9 +107,6 @@ async def consume(url: str, witness: Witness) -> None:
                 await message.ack_sync(timeout=2)
                 witness.consumed += 1
             witness.floor = floor
-    finally:
-        with contextlib.suppress(*TROUBLE):
-            await client.close()
 
 
 async def live(server: RefjsServer, witness: Witness, seconds: float) -> None:
@@ -100,6 +118,7 @@ async def live(server: RefjsServer, witness: Witness, seconds: float) -> None:
     wrong = [error for task in tasks if (error := task.exception()) is not None and not isinstance(error, TROUBLE)]
     if wrong:
         raise wrong[0]
+    assert not witness.reused, f"sequence {witness.reused[0]} was given twice"
     tasks.clear()
     gc.collect()  # A client that was interrupted while connecting closes its socket now, while the loop exists.
 
