@@ -17,7 +17,6 @@ RERUNS: Final = {
         "differential/consumers/test_consumers.py",
         "differential/streams/test_schedules.py",
         "differential/test_stored_traces.py",
-        "e2e/test_key_value.py::test_per_key_ttl_is_accepted_and_stored",
     ),
     "a nats-server cluster spreads subscriptions over its routes with a delay that no client can observe": (
         "e2e/leafnodes/test_leaf_clusters.py",

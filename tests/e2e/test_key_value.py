@@ -186,13 +186,14 @@ def test_per_key_ttl_is_accepted_and_stored(stage: Stage) -> None:
         watcher = await bucket.watchall()
         assert await next_update(watcher) is None
         await js.publish("$KV.short.k", b"1", headers={"Nats-TTL": "never"})
-        await js.publish("$KV.short.k", b"2", headers={"Nats-TTL": "6s"})
-        first, second = [await next_update(watcher) for _ in range(2)]
+        first = await next_update(watcher)  # The bucket keeps one value, so the next publish removes this one.
+        await js.publish("$KV.short.k", b"2", headers={"Nats-TTL": "1h"})
+        second = await next_update(watcher)
         assert first is not None
         assert second is not None
         assert (first.value, second.value) == (b"1", b"2")
         stored = await js.get_msg("KV_short", 2)
-        assert stored.headers == {"Nats-TTL": "6s"}
+        assert stored.headers == {"Nats-TTL": "1h"}
 
     stage.play(scenario)
 
