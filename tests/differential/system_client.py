@@ -38,13 +38,17 @@ class SystemClient:
         self._session.pub(subject, body.encode(), reply)
         self._collect()
 
-    def ask(self, subject: str, body: str = "") -> Json:
-        """Return the response to a request: JSON, ``no responders``, or None if nothing arrives."""
+    def ask(self, subject: str, body: str = "", *, may_be_ignored: bool = False) -> Json:
+        """Return the response to a request: JSON or ``no responders``.
+
+        With ``may_be_ignored``, wait only briefly, and return None if nothing arrives.
+        """
         self._asked += 1
         inbox = b"%b.%d" % (self._inbox, self._asked)
         self.publish(subject, body, inbox)
         while not (found := [value for arrived, value in self.messages if arrived == inbox.decode()]):
-            if not self._collect(_ANSWER_SECONDS):
+            if not self._collect(_ANSWER_SECONDS if may_be_ignored else _MESSAGE_SECONDS):
+                assert may_be_ignored, f"no response to {subject} {body}"
                 return None
         return found[0]
 

@@ -54,3 +54,15 @@ ABOUT_ACCOUNTS: Final = [
     ("PING", "STATZ", '{"accounts":"B"}'),
     ("PING", "CONNZ", ""),
 ]
+
+FOR_OTHER_SERVERS: Final = (
+    *('{"server_name":"X"}', '{"server_name":"s"}', '{"domain":"x"}', '{"host":"127.0","exact_match":true}'),
+    *('{"cluster":"x"}', '{"tags":["x"]}'),
+)
+"""The filters in ``OF_SERVER`` that the server does not match, so that it does not respond."""
+
+ABOUT_UNUSED_ACCOUNTS: Final = (
+    *((account, kind, "") for account in ("NO", "B") for kind in ("STATZ", "CONNS")),
+    ("PING", "STATZ", '{"accounts":["B"]}'),
+)
+"""The requests in ``ABOUT_ACCOUNTS`` that get no response, because the account has no connections."""

@@ -3,6 +3,7 @@
 import json
 import socket
 from collections.abc import Iterator
+from functools import partial
 from typing import Final, NamedTuple
 
 import pytest
@@ -21,8 +22,15 @@ from refjs.testing.peer import RealServer, ServerProcess
 from tests.differential.following import FollowingServer
 from tests.differential.monitoring import Json, comparable, keys
 from tests.differential.system_client import SystemClient
-from tests.differential.system_requests import ABOUT_ACCOUNTS, CONFIG, OF_SERVER
+from tests.differential.system_requests import (
+    ABOUT_ACCOUNTS,
+    ABOUT_UNUSED_ACCOUNTS,
+    CONFIG,
+    FOR_OTHER_SERVERS,
+    OF_SERVER,
+)
 from tests.support.served_in_thread import ServedInThread
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.peer
 LIMITED: Final = Permissions(publish=SubjectRule(deny=("secret",)))
@@ -96,7 +104,8 @@ COUNTED_ANEW: Final = ('{"cid":99}', '{"acc":"A","filter_subject":"bar"}', '{"us
 )
 def test_server_ping_requests_match_nats_server(pair: Pair, kind: str, body: str) -> None:
     """A request to all servers gets the same response, whatever options, filters or errors its body has."""
-    real, ours = (each.system.ask(f"$SYS.REQ.SERVER.PING{kind}", body) for each in pair)
+    subject = f"$SYS.REQ.SERVER.PING{kind}"
+    real, ours = (each.system.ask(subject, body, may_be_ignored=body in FOR_OTHER_SERVERS) for each in pair)
     for answer in (real, ours):
         if isinstance(answer, dict) and kind in ("", ".STATSZ", ".VARZ"):
             page = answer.get("statsz", answer.get("data"))
@@ -139,7 +148,8 @@ def test_request_by_server_id_is_answered_only_by_that_server(pair: Pair, kind: 
 @pytest.mark.parametrize(("account", "kind", "body"), ABOUT_ACCOUNTS)
 def test_account_requests_match_nats_server(pair: Pair, account: str, kind: str, body: str) -> None:
     """Account requests get the same responses. Accounts without connections are included only on request."""
-    real, ours = (each.system.ask(f"$SYS.REQ.ACCOUNT.{account}.{kind}", body) for each in pair)
+    subject, is_unused = f"$SYS.REQ.ACCOUNT.{account}.{kind}", (account, kind, body) in ABOUT_UNUSED_ACCOUNTS
+    real, ours = (each.system.ask(subject, body, may_be_ignored=is_unused) for each in pair)
     same(real, ours)
 
 
@@ -180,7 +190,10 @@ def test_debug_subscribers_count_matches_nats_server(pair: Pair, body: str) -> N
 @pytest.mark.parametrize("body", ["", "x", "{}", '{"cid":0}', '{"cid":99}', '{"cid":"x"}'])
 def test_kick_or_ldm_of_an_unknown_client_gets_the_same_error(pair: Pair, kind: str, body: str) -> None:
     """KICK and LDM fail in the same way for a client that does not exist."""
-    real, ours = (each.system.ask(f"$SYS.REQ.SERVER.{each.server_id}.{kind}", body) for each in pair)
+    is_malformed = body in ("", "x", '{"cid":"x"}')
+    real, ours = (
+        each.system.ask(f"$SYS.REQ.SERVER.{each.server_id}.{kind}", body, may_be_ignored=is_malformed) for each in pair
+    )
     same(real, ours)
 
 
@@ -251,7 +264,7 @@ def test_api_audit_advisories_match_nats_server(pair: Pair) -> None:
         client = SystemClient(port, "a", name="auditor")
         client.subscribe("$JS.EVENT.ADVISORY.API")
         for subject, body in API_REQUESTS:
-            client.ask(f"$JS.API.{subject}", body)
+            client.ask(f"$JS.API.{subject}", body, may_be_ignored=subject == "NOPE")
             client.publish("s.1", "1")
         client.await_message("ADVISORY.API", len(API_REQUESTS) - 2)
         reported.append(
@@ -283,16 +296,13 @@ def test_only_the_system_account_can_purge_an_account(pair: Pair) -> None:
     for port, system, *_ in pair:
         client = SystemClient(port, "a", name="owner")
         client.ask("$JS.API.STREAM.CREATE.P", '{"name":"P","storage":"memory"}')
-        assert client.ask("$JS.API.ACCOUNT.PURGE.A") is None
+        assert client.ask("$JS.API.ACCOUNT.PURGE.A", may_be_ignored=True) is None
         assert keys(client.ask("$JS.API.STREAM.INFO.P"))[1] == "total"
         for account in ("NO", "A"):
             answer = system.ask(f"$JS.API.ACCOUNT.PURGE.{account}")
             assert answer == {"type": "io.nats.jetstream.api.v1.account_purge_response", "initiated": True}
-        for _ in range(100):
-            if "error" in keys(client.ask("$JS.API.STREAM.INFO.P")):
-                break
-        else:
-            raise AssertionError("the stream is still there")
+        answer = eventually(partial(client.ask, "$JS.API.STREAM.INFO.P"), lambda info: "error" in keys(info))
+        assert "error" in keys(answer), "the stream is still there"
         client.close()
 
 
@@ -303,7 +313,8 @@ def test_only_the_system_account_can_purge_an_account(pair: Pair) -> None:
 )
 def test_standalone_server_ignores_cluster_only_requests(pair: Pair, subject: str) -> None:
     """A standalone server does not respond to requests that need a cluster."""
-    asked = [client.ask(f"$JS.API.{subject}", "{}") for each in pair for client in (each.system, each.user)]
+    clients = [client for each in pair for client in (each.system, each.user)]
+    asked = [client.ask(f"$JS.API.{subject}", "{}", may_be_ignored=True) for client in clients]
     assert asked == [None] * 4
 
 

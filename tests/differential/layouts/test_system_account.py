@@ -134,7 +134,8 @@ def _elect_first_servers(deployment: Deployment) -> None:
                 while (leader := deployment.page(first, "/jsz")["meta_cluster"].get("leader")) != first:
                     assert time.monotonic() < deadline, f"{first} does not become the meta leader"
                     if leader:
-                        admin.ask("$JS.API.META.LEADER.STEPDOWN", json.dumps({"placement": {"preferred": first}}))
+                        request = json.dumps({"placement": {"preferred": first}})
+                        admin.ask("$JS.API.META.LEADER.STEPDOWN", request, may_be_ignored=True)
                     time.sleep(0.2)
     deployment.await_ready()
     # nats-server shows an accepted route as solicited only after its own next dial, which can be a second away.
@@ -149,7 +150,7 @@ def _routes(network: Network) -> list[dict[str, Json]]:
 def _answers(client: SystemClient, subject: str, body: str) -> Json:
     """Return the first response of each server to a request, ordered by the name of the server."""
     client.messages.clear()
-    client.ask(subject, body)
+    client.ask(subject, body, may_be_ignored=True)
     client.flush()
     first = {
         _sender(answer) or str(number): answer for number, (_, answer) in reversed(list(enumerate(client.messages)))
