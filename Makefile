@@ -26,10 +26,10 @@ test: $(CURRENT) ## 3 min | run the fast tests and one complete run of each area
 	@$(TESTS) $(RERUNS) $(if $(TIMES),--times=$(TIMES)) -m fast
 	@echo "These were the fast tests. make test-all also runs the rest."
 
-test-more: $(CURRENT) ## | run the tests that make test leaves out, including those that use nats-server or optional tools
-	@$(TESTS) $(RERUNS) --durations=20 --times=build/times/more.txt -m "not fast and not slow and not interop"
+test-more: $(CURRENT) ## | run the tests that make test leaves out, on the compiled core; needs a C compiler
+	@$(BIN)/python -m tools.compile_core --more $(RERUNS) --durations=20
 
-test-all: $(CURRENT) ## | run the tests of both test and test-more; WRITE=1 updates tests/durations.txt
+test-all: $(CURRENT) ## | run the tests of both test and test-more on the interpreted core; WRITE=1 updates tests/durations.txt
 	@$(TESTS) $(RERUNS) $(if $(WRITE),--write-durations) -m "not slow and not interop"
 
 quick: $(CURRENT) ## | run only the tests that need no processes or sockets

@@ -1,6 +1,7 @@
 """Skips a test on the compiled core as soon as it patches or traces code, because compiled code would not notice.
 
-A test that patches the core in another process, or inspects it in another way, needs ``needs_interpreted_core``.
+``make test-more`` runs the skipped tests on the interpreted core afterwards. A test that patches the core in another
+process, or inspects it in another way, needs the mark ``needs_interpreted_core``.
 """
 
 import inspect

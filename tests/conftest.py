@@ -5,7 +5,7 @@ Environment variables:
 - ``CI``: a test that needs nats-server fails, instead of being skipped, if there is none.
 - ``HYPOTHESIS_PROFILE``: ``default`` or ``ci`` (the same examples in each run), ``quick`` (fewer examples),
   ``nightly`` (many new examples in each run) or ``mutants`` (like ``default``, but stops at the first failure).
-- ``REFJS_COMPILED``: the core must be the compiled one.  ``make compiled`` sets this.
+- ``REFJS_COMPILED``: the core must be the compiled one.  ``make compiled`` and ``make test-more`` set this.
 """
 
 import gc
@@ -63,6 +63,7 @@ def pytest_report_header() -> str:
 def pytest_addoption(parser: pytest.Parser) -> None:
     """Add the options of CI and of ``make test-all WRITE=1``."""
     parser.addoption("--times", type=Path, metavar="FILE", help="write the seconds of every test, the slowest first")
+    parser.addoption("--list-skipped", type=Path, metavar="FILE", help="write the ID of every skipped test")
     parser.addoption("--write-durations", action="store_true", help="update tests/durations.txt from this run")
 
 
@@ -147,7 +148,10 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     if times := terminalreporter.config.getoption("--times"):
         reports = [each for group in terminalreporter.stats.values() for each in group]
         selection.write_times([each for each in reports if isinstance(each, pytest.TestReport)], times)
-    reasons = [str(report.longrepr) for report in terminalreporter.stats.get("skipped", [])]
+    skipped = terminalreporter.stats.get("skipped", [])
+    if listing := terminalreporter.config.getoption("--list-skipped"):
+        listing.write_text("".join(f"{report.nodeid}\n" for report in skipped), encoding="utf-8")
+    reasons = [str(report.longrepr) for report in skipped]
     if line := missing_tools.summary(reasons):
         terminalreporter.write_line(line)
 

@@ -1,7 +1,8 @@
 """``make compiled``: a copy of this clone in ``build/compiled``, with the core as ``pip install`` compiles it.
 
 The libraries are cached, and are built again only if a module that they contain or import has changed.
-With ``--test``, the tests of the core and the server then run in the copy.
+With ``--test``, the tests of the core and the server then run in the copy. With ``--more``, the tests of
+``make test-more`` do. Those that are skipped there, because they patch or trace the core, then run in this clone.
 """
 
 import argparse
@@ -29,7 +30,9 @@ TESTED: Final = tuple(
         "sim/test_compiled_deployments.py",
     )
 )
+TIMES: Final = ROOT / "build" / "times"
 _BUILDS_KEPT: Final = 3
+_PYTEST: Final = (sys.executable, "-m", "pytest", "-n", "2", "--dist", "worksteal")
 
 
 class CannotCompileError(Exception):
@@ -108,13 +111,27 @@ def _run_git(*words: str) -> str:
     return subprocess.run(["git", *words], cwd=TREE, stdout=subprocess.PIPE, text=True, check=True).stdout
 
 
-def run_tests(*, fast: bool) -> int:
+def run_core_tests(*, fast: bool) -> int:
     """Run ``TESTED``, or only its ``fast`` tests, on the compiled core. Return pytest's exit code."""
-    selection = ["-m", "fast" if fast else "not long and not slow", *TESTED]
-    times = f"--times={ROOT / 'build/times/compiled.txt'}"
-    command = [sys.executable, "-m", "pytest", "-n", "2", "--dist", "worksteal", times, *selection]
+    return _run_in_tree(f"--times={TIMES / 'compiled.txt'}", "-m", "fast" if fast else "not long and not slow", *TESTED)
+
+
+def run_further_tests(options: list[str]) -> int:
+    """Run each test that ``make test`` leaves out once, on the compiled core if possible. Return an exit code."""
+    skipped = TIMES / "skipped.txt"
+    TIMES.mkdir(parents=True, exist_ok=True)
+    skipped.write_text("")
+    selection = ["-m", "not fast and not slow and not interop", f"--list-skipped={skipped}"]
+    code = _run_in_tree(f"--times={TIMES / 'more.txt'}", *selection, *options)
+    if not skipped.stat().st_size:
+        return code
+    command = [*_PYTEST, f"--times={TIMES / 'more-interpreted.txt'}", *options, f"@{skipped}"]
+    return subprocess.run(command, cwd=ROOT, check=False).returncode or code
+
+
+def _run_in_tree(*options: str) -> int:
     environment = os.environ | {"REFJS_COMPILED": "1", "PYTHONPATH": str(TREE)}
-    return subprocess.run(command, cwd=TREE, env=environment, check=False).returncode
+    return subprocess.run([*_PYTEST, *options], cwd=TREE, env=environment, check=False).returncode
 
 
 def main(arguments: list[str]) -> int:
@@ -122,13 +139,16 @@ def main(arguments: list[str]) -> int:
     parser = argparse.ArgumentParser(prog="python -m tools.compile_core", description=__doc__)
     parser.add_argument("--test", action="store_true", help="run the tests of the core and the server")
     parser.add_argument("--fast", action="store_true", help="with --test, run only the tests that make test runs")
+    parser.add_argument("--more", nargs=argparse.REMAINDER, help="run make test-more with these options for pytest")
     wanted = parser.parse_args(arguments)
     try:
         build()
     except CannotCompileError as error:
         print(error, file=sys.stderr)
         return 1
-    return run_tests(fast=wanted.fast) if wanted.test else 0
+    if wanted.more is not None:
+        return run_further_tests(wanted.more)
+    return run_core_tests(fast=wanted.fast) if wanted.test else 0
 
 
 if __name__ == "__main__":
