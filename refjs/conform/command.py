@@ -305,7 +305,9 @@ def run(
 def _protecting_shared_servers(args: argparse.Namespace) -> Iterator[None]:
     """Check that the tests cannot touch the streams of the user's servers, and delete their own streams afterwards."""
     urls = [args.url] if args.conform_command in ("run", "trace", "hunt") and not getattr(args, "list", False) else []
-    if args.conform_command == "compare":
+    if args.conform_command in ("run", "hunt") and any(urls):
+        urls = [target_url_from_args(args)]
+    elif args.conform_command == "compare":
         urls = [_split_name_and_url(argument)[1] for argument in (*args.servers, *args.urls)]
     shared = list_shared_servers(urls, getattr(args, "start", None))
     for url in shared:

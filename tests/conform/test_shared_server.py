@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from refjs.cli.main import main
 from refjs.conform import corpus, reproduce
 from refjs.conform.check_server import run_vectors
 from refjs.conform.connections.link import SocketLink, TargetError
@@ -70,6 +71,20 @@ def test_server_with_a_capturing_stream_is_refused(subject: str) -> None:
         assert reproduce(test, [server.url]) == Exit.UNREACHABLE
 
         assert list(_list_streams(server)) == ["USER"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("words", ["run --vector PRO-DLV-*", "hunt --random-only --budget 1s"])
+def test_capturing_stream_is_found_with_the_login_of_the_flags(words: str, capsys: pytest.CaptureFixture[str]) -> None:
+    """The check logs in as the tests do."""
+    with RefjsServer("--user", "u", "--pass", "p") as server:
+        config = {"name": "USER", "subjects": ["*.a"], "no_ack": True}
+        create = Request(subject="$JS.API.STREAM.CREATE.USER", json=config, expect=Message())
+        send_requests(partial(SocketLink, server.url.replace("//", "//u:p@")), [create])
+
+        code = main(["conform", *words.split(), "--server", server.url, "--user", "u", "--password", "p"])
+
+    assert (code, "The stream USER on `*.a` would store" in capsys.readouterr().err) == (Exit.UNREACHABLE, True)
 
 
 @pytest.mark.long
