@@ -507,7 +507,7 @@ class VectorRun:
         session, subscription = self._get_session(step.on), self._register_subscription(step.on, "")
         question = client.sub(encode_utf8_lossless(inbox), subscription.sid) + self._encode_publish(step, inbox)
         self._send(step.on, question)
-        self._wait_until(lambda: bool(subscription.waiting or session.errors), self.timeout)
+        self._wait_until(lambda: bool(subscription.waiting or session.errors or session.closed), self.timeout)
         self._send(step.on, client.unsub(subscription.sid))
         if session.errors:
             raise _StepFailedError(Difference("", "no error from the server", session.errors[0]))
