@@ -28,6 +28,8 @@ import javax.net.ssl.*;
  */
 public final class Main {
   private static final Duration PATIENCE = Duration.ofSeconds(5);
+  /** The first signature loads a cryptography library, which takes many seconds on a busy machine. */
+  private static final Duration LOGIN = Duration.ofSeconds(60);
 
   private static void say(Object... facts) {
     StringJoiner line = new StringJoiner(" ");
@@ -61,7 +63,7 @@ public final class Main {
 
   private static Options.Builder options() throws Exception {
     Options.Builder options =
-        new Options.Builder().server(env("NATS_URL")).connectionTimeout(PATIENCE).errorListener(new ErrorListener() {});
+        new Options.Builder().server(env("NATS_URL")).connectionTimeout(LOGIN).errorListener(new ErrorListener() {});
     if (!env("NATS_USER").isEmpty()) {
       options.userInfo(env("NATS_USER"), env("NATS_PASSWORD"));
     }
