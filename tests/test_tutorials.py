@@ -11,6 +11,7 @@ from typing import Final
 import pytest
 
 from refjs.cli.main import main
+from tests.compiled_core import needs_interpreted_core
 from tests.support.manual import find_commands, is_accepted, sections
 from tools.tidy import ROOT
 
@@ -91,6 +92,7 @@ def test_simulator_tutorial_output_matches_the_page(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
+@needs_interpreted_core
 def test_conformance_tutorial_output_matches_the_page(tmp_path: Path) -> None:
     """The server with an injected bug produces the deviation that the page shows."""
     (transcript,) = blocks("test-an-implementation/README.md", "console", "Read a finding")

@@ -29,6 +29,7 @@ from sim.search.exploration.reach import list_core_functions, measure_reach, rec
 from sim.search.exploration.search import generate_plans, run_plan_with_coverage
 from sim.traces.adaptation import list_recorded_traces
 from sim.world.setup import Setup
+from tests.compiled_core import needs_interpreted_core
 from tools.corpus.sites import minimize_corpus
 from tools.corpus.writer import write_seed_corpus
 
@@ -183,6 +184,7 @@ def test_corpus_keeps_only_new_coverage_and_locks_its_directory(tmp_path: Path) 
 
 
 @pytest.mark.long
+@needs_interpreted_core
 def test_explore_command_resumes_from_its_directory(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """An exploration ends when its budget is spent, and a second one resumes with the plans of the first."""
     budget = "--runs", "3", "--jobs", "1", "--seed", "1"

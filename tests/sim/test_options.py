@@ -25,6 +25,7 @@ from sim.scenarios.plan_generator import is_feasible_and_survivable
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import run
 from sim.world.setup import Setup
+from tests.compiled_core import needs_interpreted_core
 
 ALWAYS_REJECTED: Final = {"Placement.preferred"}
 NOT_FROM_PUBLISHERS: Final = {
@@ -78,6 +79,7 @@ def accepted(action: Vary) -> Iterator[StreamConfig | ConsumerConfig | None]:
 
 
 @pytest.mark.long
+@needs_interpreted_core
 def test_every_field_and_enum_value_of_the_api_is_generated() -> None:
     """A new field or enum value in ``refjs.core.types.config`` must be drawn, and accepted by the server."""
     generated = {name for action in varied() for config in accepted(action) for name in used(config)}

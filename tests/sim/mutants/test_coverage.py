@@ -7,10 +7,13 @@ import pytest
 from refjs.core.stream.duplicate_window import DuplicateWindow
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import generate_plan
+from tests.compiled_core import needs_interpreted_core
 from tools.mutants.coverage import Counts, Survey, format_coverage_table, sample_mutants
 from tools.mutants.operators import generate_module_mutants
 from tools.mutants.patch import Edit, Mutant, load_patch_mutants
 from tools.mutants.probes import Probes
+
+pytestmark = needs_interpreted_core
 
 SCENARIO = "power_cuts"
 

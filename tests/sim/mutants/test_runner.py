@@ -7,7 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.compiled_core import needs_interpreted_core
 from tools.mutants.runner import main
+
+pytestmark = needs_interpreted_core
 
 ROOT = Path(__file__).parents[3]
 HARMLESS = {
