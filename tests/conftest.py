@@ -49,6 +49,9 @@ if settings().derandomize:
 
 _COLLECTIONS: Final = (20_000, 10, 10)
 """The garbage collector's thresholds. With the defaults, a worker spends much of its time scanning collected tests."""
+_GROWTH_MAX: Final = 1_000_000
+"""The memory blocks that tests may leave behind before those are hidden from the garbage collector too."""
+_FROZEN_BLOCKS = pytest.StashKey[int]()
 _HAS_FAILED = pytest.StashKey[bool]()
 PEERS_REQUIRED = bool(os.environ.get("CI"))
 TOOLS_REQUIRED = bool(os.environ.get("REFJS_REQUIRE_TOOLS"))
@@ -105,14 +108,19 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     selection.mark_fast_tests(items, selection.read_durations())
 
 
+def _freeze_surviving_objects(config: pytest.Config) -> None:
+    gc.collect()
+    with deterministic_PRNG():  # Hypothesis makes its generator now, because it cannot see who owns it after this.
+        gc.freeze()
+    config.stash[_FROZEN_BLOCKS] = sys.getallocatedblocks()
+
+
 def pytest_collection_finish(session: pytest.Session) -> None:
     """Build the newest nats-server if a selected test needs it. If that fails, the tests use an older one.
 
     Also hide the collected tests and their modules from the garbage collector, which many simulated runs call.
     """
-    gc.collect()
-    with deterministic_PRNG():  # Hypothesis makes its generator now, because it cannot see who owns it after this.
-        gc.freeze()
+    _freeze_surviving_objects(session.config)
     if shutil.which("go") and any(item.get_closest_marker("peer") for item in session.items):
         error_text = build_nats_server()
         if error_text:
@@ -179,6 +187,8 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object
             warnings.simplefilter("ignore")
             gc.collect()
         sys.unraisablehook = reported
+    if sys.getallocatedblocks() > item.config.stash[_FROZEN_BLOCKS] + _GROWTH_MAX:
+        _freeze_surviving_objects(item.config)
     return done
 
 
