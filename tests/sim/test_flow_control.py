@@ -23,6 +23,7 @@ pytestmark = pytest.mark.req("PRO-LIV-002", "STR-PUB-010", "CON-DLV-011")
 SCENARIO: Final = SCENARIOS["flow_control"]
 NAMES: Final = [each.__name__ for each in SITUATIONS]
 READS_THAT_AWAIT_A_LEASE: Final = (26, 74)
+FORMER_FALSE_ALARMS: Final = (7011138, 7011279)
 type Inject = Callable[[pytest.MonkeyPatch], None]
 
 
@@ -31,6 +32,7 @@ type Inject = Callable[[pytest.MonkeyPatch], None]
     [
         *range(2 * len(NAMES)),
         *READS_THAT_AWAIT_A_LEASE,
+        *FORMER_FALSE_ALARMS,
         *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(100, 500)),
     ],
 )

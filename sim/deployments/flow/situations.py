@@ -77,7 +77,8 @@ def publish_past_frozen_subscriber(site: FlowSite) -> Steps[None]:
 def send_burst_of_reads(site: FlowSite) -> Steps[None]:
     """Send many reads in one write. Each gets one reply, which is an error only if it has to cross a link."""
     rng = site.rng
-    yield from site.publish(site.connect(site.leader), "HUB.a", bytes(pick_one(rng, _SIZES[1:])), _PROMPT)
+    client, size = site.connect(site.leader), pick_one(rng, _SIZES[1:])
+    yield from site.publish(client, "HUB.a", bytes(size), _PROMPT)
     server = pick_one(rng, (site.leader, site.leader, *site.followers, site.leaf))
     subject, body = pick_one(
         rng, (("DIRECT.GET.HUB", b'{"seq":1}'), ("STREAM.MSG.GET.HUB", b'{"seq":1}'), ("STREAM.INFO.HUB", b""))
@@ -85,7 +86,8 @@ def send_burst_of_reads(site: FlowSite) -> Steps[None]:
     reader, count = site.connect(server), rng.between(200, 500)
     reader.bytes_per_second = pick_one(rng, (-1, 100_000, 500_000))
     inboxes = reader.send_requests(f"$JS.hub.API.{subject}", [body] * count)
-    yield from site.wait_until(lambda: len(reader.replies) == count or reader.is_closed, _TRANSFER_MAX)
+    reading = SECOND * count * size // reader.bytes_per_second if reader.bytes_per_second > 0 else 0
+    yield from site.wait_until(lambda: len(reader.replies) == count or reader.is_closed, reading + _TRANSFER_MAX)
     site.require_open_links()
     if server is site.leader and not subject.startswith("DIRECT"):  # Any replica can answer a direct get.
         errors = [each for each in inboxes if "error" in reader.read_reply(each)]
@@ -161,7 +163,7 @@ def flood_stream_without_quorum(site: FlowSite) -> Steps[None]:
         follower.host.pause()
     size = pick_one(rng, _SIZES[1:])
     inboxes = publisher.send_requests("HUB.a", [bytes(size)] * (3 * site.held_bytes // size))
-    yield site.world.timeout(2 * SECOND)
+    yield site.world.timeout(1_500 * MILLISECOND)  # After 2 s, a frozen route may be closed, which causes an election.
     neighbour.send(wire.pub(b"news", b""))
     is_prompt = yield from site.wait_until(lambda: bool(listener.messages), _PROMPT)
     site.require(is_prompt, f"message of a neighbour on {server.name}", "a prompt delivery", "it had not arrived")
