@@ -28,8 +28,6 @@ import javax.net.ssl.*;
  */
 public final class Main {
   private static final Duration PATIENCE = Duration.ofSeconds(5);
-  /** The first signature loads a cryptography library, which takes many seconds on a busy machine. */
-  private static final Duration LOGIN = Duration.ofSeconds(60);
 
   private static void say(Object... facts) {
     StringJoiner line = new StringJoiner(" ");
@@ -63,7 +61,7 @@ public final class Main {
 
   private static Options.Builder options() throws Exception {
     Options.Builder options =
-        new Options.Builder().server(env("NATS_URL")).connectionTimeout(LOGIN).errorListener(new ErrorListener() {});
+        new Options.Builder().server(env("NATS_URL")).connectionTimeout(PATIENCE).errorListener(new ErrorListener() {});
     if (!env("NATS_USER").isEmpty()) {
       options.userInfo(env("NATS_USER"), env("NATS_PASSWORD"));
     }
@@ -72,10 +70,10 @@ public final class Main {
     }
     if (!env("NATS_NKEY").isEmpty()) {
       char[] seed = Files.readString(Path.of(env("NATS_NKEY"))).trim().toCharArray();
-      options.authHandler(Nats.staticCredentials(null, seed));
+      options.authHandler(loadSigner(Nats.staticCredentials(null, seed)));
     }
     if (!env("NATS_CREDS").isEmpty()) {
-      options.authHandler(Nats.credentials(env("NATS_CREDS")));
+      options.authHandler(loadSigner(Nats.credentials(env("NATS_CREDS"))));
     }
     if (!env("NATS_CA").isEmpty()) {
       options.sslContext(tls());
@@ -84,6 +82,12 @@ public final class Main {
       }
     }
     return options;
+  }
+
+  /** The first signature loads a library. On a busy machine, that takes longer than a server waits for a login. */
+  private static AuthHandler loadSigner(AuthHandler handler) {
+    handler.sign(new byte[1]);
+    return handler;
   }
 
   private static SSLContext tls() throws Exception {
