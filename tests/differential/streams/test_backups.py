@@ -222,7 +222,8 @@ def _until(requester: Requester, last: bytes) -> tuple[list[object], bytes]:
     answer = b""
     while not (answer and found and str(found[-1]).find(last.decode()) >= 0):
         subject, body = requester.receive()
-        if subject.startswith(b"$JS.EVENT"):
+        # nats-server sends the advisory of the stream's creation after its response, so a new listener may get it.
+        if subject.startswith(b"$JS.EVENT") and not subject.endswith(b".CREATED.S"):
             advisory = json.loads(body)
             found.append((subject, list(advisory), list(advisory["client"])))
         elif subject in (b"_R.asked", b"_R.end"):
