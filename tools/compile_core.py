@@ -32,7 +32,7 @@ TESTED: Final = tuple(
 )
 TIMES: Final = ROOT / "build" / "times"
 _BUILDS_KEPT: Final = 3
-_PYTEST: Final = (sys.executable, "-m", "pytest", "--dist", "worksteal")
+_PYTEST: Final = (sys.executable, "-m", "pytest", "-n", "2", "--dist", "worksteal")
 
 
 class CannotCompileError(Exception):
@@ -113,9 +113,7 @@ def _run_git(*words: str) -> str:
 
 def run_core_tests(*, fast: bool) -> int:
     """Run ``TESTED``, or only its ``fast`` tests, on the compiled core. Return pytest's exit code."""
-    return _run_in_tree(
-        "-n2", f"--times={TIMES / 'compiled.txt'}", "-m", "fast" if fast else "not long and not slow", *TESTED
-    )
+    return _run_in_tree(f"--times={TIMES / 'compiled.txt'}", "-m", "fast" if fast else "not long and not slow", *TESTED)
 
 
 def run_further_tests(options: list[str]) -> int:
@@ -124,11 +122,10 @@ def run_further_tests(options: list[str]) -> int:
     TIMES.mkdir(parents=True, exist_ok=True)
     skipped.write_text("")
     selection = ["-m", "not fast and not slow and not interop", f"--list-skipped={skipped}"]
-    # These tests wait for servers for a third of their time, so three workers keep two cores busy.
-    code = _run_in_tree("-n3", f"--times={TIMES / 'more.txt'}", *selection, *options)
+    code = _run_in_tree(f"--times={TIMES / 'more.txt'}", *selection, *options)
     if not skipped.stat().st_size:
         return code
-    command = [*_PYTEST, "-n2", f"--times={TIMES / 'more-interpreted.txt'}", *options, f"@{skipped}"]
+    command = [*_PYTEST, f"--times={TIMES / 'more-interpreted.txt'}", *options, f"@{skipped}"]
     return subprocess.run(command, cwd=ROOT, check=False).returncode or code
 
 
