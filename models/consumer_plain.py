@@ -15,7 +15,7 @@ from refjs.core.replica.replica import Replica
 from refjs.core.stream.entries import Publish
 from refjs.core.types.config import AckPolicy, ConsumerConfig, StreamConfig
 from refjs.core.types.plain import encode_config
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 
 type ConsumerView = tuple[tuple[int, int], ...]
 """One (status, delivery count) pair per message, followed by the pair (ack floor, 0)."""

@@ -32,8 +32,8 @@ from refjs.core.replica.replica import Replica
 from refjs.core.stream.entries import Publish
 from refjs.core.types.config import AckPolicy, ConsumerConfig, PriorityPolicy, StreamConfig
 from refjs.core.types.plain import encode_config
-from refjs.core.types.profile import DEFAULT
 from refjs.core.types.records import PinnedClient
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import SECOND, Nanos, Seq
 from refjs.models.explorer import Model

@@ -24,7 +24,7 @@ from refjs.core.replica.replica import Replica
 from refjs.core.stream.entries import Duplicate, Publish, Stored
 from refjs.core.types.config import AckPolicy, ConsumerConfig, Retention, StreamConfig
 from refjs.core.types.plain import encode_config
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.units import SECOND, Nanos, Seq
 from refjs.core.wire import headers
 from refjs.models.explorer import Model

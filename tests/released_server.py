@@ -12,7 +12,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from refjs.core.types.profile import DEFAULT, RELEASES, Profile, profile
+from refjs.core.types.release_behaviour import DEFAULT, RELEASES, ReleaseBehaviour, profile
 from refjs.testing.peer import built_nats_server, find_nats_server
 
 MODULE: Final = f"github.com/nats-io/nats-server/v2@v{DEFAULT.release}"
@@ -48,7 +48,7 @@ def release_of(binary: Path) -> tuple[int, ...]:
 
 
 @cache
-def followed() -> Profile:
+def followed() -> ReleaseBehaviour:
     """Return the profile of the nats-server that tests compare with. Call it only in a test, after the build."""
     binary = find_nats_server()
     release = ".".join(map(str, release_of(binary))) if binary is not None else ""

@@ -10,8 +10,7 @@ from typing import Final
 
 from refjs.conform import catalogue, corpus
 from refjs.conform.catalogue import Requirement
-from refjs.core.types import profile as profiles
-from refjs.core.types.profile import RELEASES, profile
+from refjs.core.types.release_behaviour import RELEASES, ReleaseBehaviour, profile
 
 _RULES_OF_FIELD: Final = re.compile(r"\s*\(([A-Z][^()]*)\)")
 INTRODUCTION: Final = """\
@@ -20,9 +19,9 @@ INTRODUCTION: Final = """\
 This page lists the intentional changes and the defects of each nats-server release. [Version profiles](profiles.md)
 explains how the two are distinguished.
 
-`make matrix` generates this page from the profiles (`refjs/core/types/profile.py`), the conformance vectors and
-`refjs/conform/releases.json`. To update that JSON file, run `python -m tools.releases FOLDER`, which runs every
-vector against every release."""
+`make matrix` generates this page from the profiles (`refjs/core/types/release_behaviour.py`), the conformance
+vectors and `refjs/conform/releases.json`. To update that JSON file, run `python -m tools.releases FOLDER`, which runs
+every vector against every release."""
 
 
 @dataclass(frozen=True)
@@ -67,9 +66,9 @@ def render(root: Path, text: str) -> str:
 
 def _of_fields(root: Path) -> Iterator[Change]:
     """Yield each change of a profile field, described by the field's docstring."""
-    source = ast.parse((root / "refjs" / "core" / "types" / "profile.py").read_text(encoding="utf-8"))
+    source = ast.parse((root / "refjs" / "core" / "types" / "release_behaviour.py").read_text(encoding="utf-8"))
     [record] = [
-        node for node in source.body if isinstance(node, ast.ClassDef) and node.name == profiles.Profile.__name__
+        node for node in source.body if isinstance(node, ast.ClassDef) and node.name == ReleaseBehaviour.__name__
     ]
     for node, below in zip(record.body, record.body[1:], strict=False):
         match node, below:

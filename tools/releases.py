@@ -18,7 +18,7 @@ from typing import Final
 from refjs.conform import corpus
 from refjs.conform.hunting.verdicts import run_vectors_for_verdicts
 from refjs.conform.releases import RECORD
-from refjs.core.types.profile import RELEASES
+from refjs.core.types.release_behaviour import RELEASES
 from tools.release_page import current, record_of, render
 from tools.released_binaries import fetch
 

@@ -13,8 +13,8 @@ from refjs.core.replica.replica import Replica
 from refjs.core.stream import entries as stream_entries
 from refjs.core.stream.store import stored_size_for_length
 from refjs.core.types.message import StoredMessage
-from refjs.core.types.profile import DEFAULT
 from refjs.core.types.records import SequenceInfo
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.rule_set import LATEST_RULES
 from refjs.models.proofs import operations
 from refjs.models.proofs.invariant import FLOW_CONTROL_WAIT

@@ -21,7 +21,7 @@ from nats.js.api import StorageType
 from refjs.cli.subcommand import run as run_subcommand
 from refjs.conform import Report, TargetError, Verdict, run_vectors
 from refjs.conform.releases import known_failure_baseline
-from refjs.core.types.profile import DEFAULT, RELEASES
+from refjs.core.types.release_behaviour import DEFAULT, RELEASES
 from refjs.support.terminal import Progress, escape_control_chars
 from refjs.testing.peer import RealServer, RefjsServer, ServerNotReadyError, distributed_nats_server
 from sim.commands import command as sim

@@ -118,7 +118,7 @@ def _dispatch_command(arguments: list[str]) -> int:
         return OK if arguments else WRONG_USAGE
     name, rest = arguments[0], arguments[1:]
     if name in ("--version", "-v"):
-        release = importlib.import_module("refjs.core.types.profile").DEFAULT.release
+        release = importlib.import_module("refjs.core.types.release_behaviour").DEFAULT.release
         core = CORE if COMPILED else f"{CORE}: {_HOW_TO_COMPILE}"
         sys.stdout.write(f"refjs {refjs.__version__} (behaves as nats-server v{release})\ncore {core}\n")
         return OK

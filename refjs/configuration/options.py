@@ -13,7 +13,7 @@ from refjs.configuration.ports import ANY_HOST, DEFAULT_PORT
 from refjs.core.account.config import NO_LIMIT, ConnectionType, Permissions, SecurityConfig
 from refjs.core.engine.server_quota import DEFAULT_BATCH_LIMITS, BatchLimits
 from refjs.core.lazy_dataclass import dataclass
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.units import MINUTE, SECOND, Nanos
 from refjs.support.release_names import REFJS
 

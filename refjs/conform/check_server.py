@@ -17,8 +17,8 @@ from refjs.conform.owned.server_pool import ServerPool
 from refjs.conform.running.run import LinkFactory, Outcome, Report, run, with_deviations_as_failures
 from refjs.conform.running.shared_server import delete_own_streams, refuse_capturing_streams
 from refjs.conform.running.survey import Survey, run_basic_vectors
-from refjs.core.types.profile import DEFAULT
-from refjs.core.types.profile import profile as profile_of_release
+from refjs.core.types.release_behaviour import DEFAULT
+from refjs.core.types.release_behaviour import profile as profile_of_release
 from refjs.support.release_names import find_measured_release
 
 IN_PROCESS: Final = "in-process"

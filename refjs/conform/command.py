@@ -64,8 +64,8 @@ from refjs.conform.running.shared_server import delete_own_streams, refuse_captu
 from refjs.conform.running.survey import Survey
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.trace import TraceError
-from refjs.core.types.profile import DEFAULT, Profile
-from refjs.core.types.profile import profile as profile_of_release
+from refjs.core.types.release_behaviour import DEFAULT, ReleaseBehaviour
+from refjs.core.types.release_behaviour import profile as profile_of_release
 from refjs.core.types.units import HOUR, SECOND
 from refjs.support import vocabulary
 from refjs.support.durations import parse_duration_with_days
@@ -445,7 +445,7 @@ def _detect_release_and_levels(args: argparse.Namespace, excused: Mapping[str, s
     if not (args.file or args.vector or args.requirement):
         return detect_server_levels(args.url, args.start, release, args.level, excused)
     if release is not None and not args.level:
-        return Survey(corpus.Profile("", release, frozenset({"jetstream"})), frozenset())
+        return Survey(corpus.ReleaseBehaviour("", release, frozenset({"jetstream"})), frozenset())
     with open_target_server(args.url, args.start) as (connect, _):
         survey = Survey(probe_version_and_features(connect, release), frozenset(args.level))
     if args.level and "jetstream" not in survey.profile.features:
@@ -453,14 +453,14 @@ def _detect_release_and_levels(args: argparse.Namespace, excused: Mapping[str, s
     return survey
 
 
-def _parse_release(text: str) -> Profile:
+def _parse_release(text: str) -> ReleaseBehaviour:
     try:
         return profile_of_release(find_measured_release(text))
     except ValueError as error:
         raise UsageError(f"{error}.") from error
 
 
-def _select_generated_cases(args: argparse.Namespace, profile: Profile, selection: Selection) -> list[Case]:
+def _select_generated_cases(args: argparse.Namespace, profile: ReleaseBehaviour, selection: Selection) -> list[Case]:
     """Return the generated test cases that the command-line options select.
 
     The expected results of generated cases come from refjs, so running them against the in-process refjs broker proves

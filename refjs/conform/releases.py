@@ -1,6 +1,6 @@
 """Selects the nats-server release to check a server against, and lists the vectors that each release fails.
 
-The profile of a nats-server release (``refjs.core.types.profile``) describes the release's intended behaviour, and
+``refjs.core.types.release_behaviour`` describes the intended behaviour of a nats-server release, and
 ``releases.json`` lists the release's known bugs. ``python -m tools.releases`` generates ``releases.json`` by
 running every vector on every release.
 """
@@ -11,7 +11,7 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
-from refjs.core.types.profile import DEFAULT, RELEASES
+from refjs.core.types.release_behaviour import DEFAULT, RELEASES
 
 RECORD: Final = Path(__file__).with_name("releases.json")
 _RELEASE: Final = re.compile(r"(\d+\.\d+)\.(\d{1,9})")

@@ -8,7 +8,7 @@ from typing import Final, final
 
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.timers import FAR
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 from refjs.core.types.units import SECOND, Nanos
 from refjs.core.wire import client as wire
 from refjs.core.wire import headers
@@ -52,7 +52,7 @@ class AskedServer:
     A ``ping_interval`` of 0 disables pings.
     """
 
-    def __init__(self, profile: Profile, ping_interval: Nanos = 0) -> None:
+    def __init__(self, profile: ReleaseBehaviour, ping_interval: Nanos = 0) -> None:
         # With an in-memory disk, the timers for fsyncs and checkpoints would only show up in the oracle's responses.
         options = BrokerOptions(server_id=_SERVER_ID, profile=profile, ping_interval=ping_interval or FAR)
         options.sync_interval, options.timed_checkpoints = 0, False

@@ -5,7 +5,7 @@ import json
 import sys
 from typing import IO, Final, final
 
-from refjs.core.types.profile import DEFAULT, Profile
+from refjs.core.types.release_behaviour import DEFAULT, ReleaseBehaviour
 from refjs.oracle.asked_server import AskedServer
 from refjs.oracle.question import OPS, SIZE_MAX, Json, Question, QuestionError, parse_request_line
 from refjs.support import vocabulary
@@ -46,7 +46,7 @@ class Oracle:
     By default, a new simulated server emulates the nats-server version ``release``.
     """
 
-    def __init__(self, release: Profile = DEFAULT) -> None:
+    def __init__(self, release: ReleaseBehaviour = DEFAULT) -> None:
         self._release = release
         self._servers: dict[str, AskedServer] = {}
 

@@ -15,8 +15,8 @@ from refjs.core.account.claims.trust import Trust, validity_period_error
 from refjs.core.account.config import SYSTEM, SecurityConfig, TrustConfig
 from refjs.core.account.external_services import ClaimStore, MemoryClaims
 from refjs.core.types.log_line import Level
-from refjs.core.types.profile import DEFAULT
 from refjs.core.types.quoting import go_quote
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.time_text import format_time
 from refjs.core.types.units import SECOND
 from refjs.server.claim_files import ClaimFiles

@@ -7,7 +7,7 @@ from collections.abc import Collection
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from refjs.core.types.profile import DEFAULT, RELEASES, UNIMITATED, Profile, Version, profile
+from refjs.core.types.release_behaviour import DEFAULT, RELEASES, UNIMITATED, ReleaseBehaviour, Version, profile
 lazy from refjs.core.types.guarantee import Guarantee
 
 REFJS: Final = "refjs"
@@ -56,7 +56,7 @@ def find_measured_release(text: str) -> str:
     return next((each for each in reversed(RELEASES) if version_of(each) <= version_of(release)), RELEASES[0])
 
 
-def build_api_profile(text: str) -> Profile:
+def build_api_profile(text: str) -> ReleaseBehaviour:
     """Return the protocol and the API of a release, under its own version number. An empty text means refjs."""
     release = parse_release(text or REFJS)
     if release == REFJS:

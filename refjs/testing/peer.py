@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Final, Self, final
 
 import refjs
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.units import SECOND
 from refjs.server.commands.drop_in import is_refjs_drop_in_script
 from refjs.server.hosts import HOST_VARIABLE

@@ -14,7 +14,7 @@ from typing import Final, final
 
 import msgspec
 
-from refjs.core.types.profile import DEFAULT, RELEASES, Profile, profile
+from refjs.core.types.release_behaviour import DEFAULT, RELEASES, ReleaseBehaviour, profile
 from refjs.search.budget import Budget
 from refjs.search.run import SearchRun
 from refjs.search.verdict import Verdict
@@ -106,7 +106,7 @@ def _detect_control_version(control: Installation) -> tuple[str, bool]:
         raise BadInputError(f"with the command of --control, {error}") from error
 
 
-def _choose_profile(version: str, is_nats_server: bool) -> Profile:  # noqa: FBT001 - the result of detect_server_version
+def _choose_profile(version: str, is_nats_server: bool) -> ReleaseBehaviour:  # noqa: FBT001 - the result of detect_server_version
     """Return the newest release whose features a server has. Another implementation is expected to have them all."""
     older = [each for each in RELEASES if _parse_version(each) <= _parse_version(version)]
     return profile(max(older or RELEASES[:1], key=_parse_version)) if is_nats_server else DEFAULT

@@ -5,7 +5,7 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 from refjs.core.types.rng import Rng
 from sim import faults as f
 from sim.plans.actions import Action, AddStream, Converse, Crash, Play, Send, client_names, describe_action
@@ -46,7 +46,7 @@ class NotPlayed:
         return f"{self.step} ({self.reason}{self.instead and '; played as '}{self.instead})"
 
 
-def generate_playable_plan(rng: Rng, profile: Profile, *, can_upgrade: bool) -> Plan:
+def generate_playable_plan(rng: Rng, profile: ReleaseBehaviour, *, can_upgrade: bool) -> Plan:
     """Return a plan of the simulator's generator that real servers can play, and that a correct cluster survives."""
     from sim.scenarios import real_time_plans  # noqa: PLC0415 - only a search needs the conformance suite's generator
 

@@ -19,7 +19,7 @@ from refjs.core.consumer import config as consumer_rules
 from refjs.core.errors.table import ApiError
 from refjs.core.stream import config as stream_rules
 from refjs.core.types.config import ConsumerConfig, StreamConfig
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND, SECOND
 from sim.scenarios.field_generator import shuffled

@@ -13,7 +13,7 @@ from refjs.conform.generator.values import draw_fields
 from refjs.conform.traces.api_levels import api_level_of_field_or_header
 from refjs.core.api_json.consumer_requests import CONSUMER_CONFIG
 from refjs.core.api_json.stream_config_request import STREAM_CONFIG
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND
 from refjs.support.release_names import NEWEST
@@ -58,7 +58,7 @@ _NOT_FOR_CONSUMERS: Final = frozenset({
 })  # fmt: skip
 
 
-def generate_real_time_plan(rng: Rng, profile: Profile, *, can_upgrade: bool) -> Plan:
+def generate_real_time_plan(rng: Rng, profile: ReleaseBehaviour, *, can_upgrade: bool) -> Plan:
     """Return a plan for a cluster of the release ``profile``. It may have faults that only the simulator can play."""
     while True:
         plan = with_timed_fault_pattern(rng, generate_complete_plan(rng))
@@ -97,7 +97,7 @@ def is_survivable_on_any_server(plan: Plan) -> bool:
     return assess_survivability(worse, plan.setup or Setup()).survivable
 
 
-def _is_supported(action: a.Action, profile: Profile) -> bool:
+def _is_supported(action: a.Action, profile: ReleaseBehaviour) -> bool:
     names = ["pause_until"] if isinstance(action, a.PauseConsumer) else list(getattr(action, "config", {}))
     if getattr(action, "config", {}).get("priority_policy") == "prioritized":
         names.append("priority")

@@ -19,7 +19,7 @@ from refjs.conform.traces.compare import (
 from refjs.conform.traces.differences import find_unmatched_messages, first_mismatch_per_lane
 from refjs.conform.traces.run import TOLERANCE, refjs_replies_or_error, with_jitter
 from refjs.conform.traces.trace import Request, Restart, Trace, decode
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from sim.traces.adaptation import STEP_DOWN, has_subsecond_timeouts, has_timers, override_stream_configs
 from sim.traces.recorded_digests import strip_cluster_details
 

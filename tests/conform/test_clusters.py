@@ -21,7 +21,7 @@ from refjs.conform.reports.as_json import finding_json
 from refjs.conform.reports.summary import describe_failure
 from refjs.conform.traces.trace import TraceError
 from refjs.core.raft.election_hints import postpone_election
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.units import SECOND
 from tests.conform.cluster_comparison.comparison import Comparison, Difference
 

@@ -15,7 +15,7 @@ from refjs.conform.traces.normalize import drop_heartbeats_before_messages
 from refjs.conform.traces.player import Player
 from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.trace import Trace
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.units import SECOND
 
 

@@ -22,7 +22,7 @@ from refjs.conform.traces.control import compare_with_control
 from refjs.conform.traces.differences import first_mismatch_per_lane
 from refjs.conform.traces.run import TraceDeviation, normalized_refjs_replies
 from refjs.conform.traces.trace import Trace
-from refjs.core.types.profile import DEFAULT, profile
+from refjs.core.types.release_behaviour import DEFAULT, profile
 from refjs.search.confirmation import Counts, Side
 from tests.support import toolchains
 from tools.tidy import ROOT

@@ -23,7 +23,7 @@ from refjs.conform.language.matching import Json
 from refjs.conform.reports import scripts
 from refjs.conform.reports.summary import describe_failure
 from refjs.core.cluster.node import Node
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.search.confirmation import Counts, Side
 from tests.search.bug_yield import start_command
 

@@ -32,7 +32,7 @@ from refjs.conform.traces.builder import Case, TraceBuilder
 from refjs.conform.traces.compare import Mismatch
 from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.trace import Request, Trace
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.search.confirmation import Counts, Side
 from refjs.testing.peer import RefjsServer
 from tests.conform.helpers import failure_of

@@ -25,7 +25,7 @@ from refjs.core.api_json.cluster_requests import STEP_DOWN
 from refjs.core.api_json.fields import Record, Struct
 from refjs.core.jetstream.api import api_service
 from refjs.core.types.json_syntax import Json
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 
 _NOT_FROM_CLIENTS: Final = re.compile(
     r"JSApiMeta|StreamState|StreamInfo|SequencePair|Pending|Consumer(State|Backup|Info)|SnapshotConsumer|Lost|^$"

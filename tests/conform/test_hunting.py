@@ -21,14 +21,14 @@ from refjs.conform.traces.builder import Case
 from refjs.conform.traces.compare import ANY_TIME, compare_observations
 from refjs.conform.traces.run import TraceDeviation, normalized_refjs_replies
 from refjs.conform.traces.trace import Trace
-from refjs.core.types.profile import DEFAULT, Profile, profile
+from refjs.core.types.release_behaviour import DEFAULT, ReleaseBehaviour, profile
 from tests.support.stream_scenario import Scenario
 
 
 class BetweenReleases(Comparison):
     """Compares refjs with its profile of an older release, so that every difference is a known one."""
 
-    def __init__(self, other: Profile) -> None:
+    def __init__(self, other: ReleaseBehaviour) -> None:
         self._other = other
         self._begun: dict[str, Trace] = {}
         self.closed = False
@@ -56,7 +56,7 @@ class BetweenReleases(Comparison):
         return None if mismatch is None else TraceDeviation(trace, mismatch, ours, theirs)
 
 
-def _hunt(other: Profile, traces: int) -> list[Cause]:
+def _hunt(other: ReleaseBehaviour, traces: int) -> list[Cause]:
     """Return the causes found in the given number of random traces."""
     causes, reported = Causes(), list[Cause]()
     timeless = (Case("", "", (), random_trace(3, number, {**STREAMS, Option.TIME: False})) for number in count())

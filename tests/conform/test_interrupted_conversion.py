@@ -18,7 +18,7 @@ _PROGRAM: Final = """
 import itertools, signal, sys
 from refjs.conform.traces.stored import read_named_cases
 from refjs.conform.reports.generated import convert_cases_in_background
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 
 for number in (signal.SIGINT, signal.SIGTERM):
     signal.signal(number, signal.default_int_handler)

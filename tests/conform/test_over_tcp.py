@@ -10,7 +10,7 @@ from refjs.conform import corpus
 from refjs.conform.check_server import link_factory, run_vectors
 from refjs.conform.releases import known_failure_baseline
 from refjs.conform.running.run import run
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.testing.peer import RealServer, RefjsServer
 from tests.conform.helpers import complaints, skipped
 from tests.released_server import followed

@@ -15,7 +15,7 @@ from refjs.conform.releases import (
     reference_release_for,
 )
 from refjs.conform.running.run import Verdict
-from refjs.core.types.profile import DEFAULT, RELEASES
+from refjs.core.types.release_behaviour import DEFAULT, RELEASES
 from refjs.support.exit_codes import Exit
 from refjs.support.release_names import find_measured_release
 from tools.releases import ranges

@@ -35,7 +35,7 @@ from refjs.conform.running.interpreter import Failure, VectorRun
 from refjs.conform.traces.play import play
 from refjs.conform.traces.player import LOST
 from refjs.conform.traces.trace import Request, Restart, Trace
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.support.exit_codes import Exit
 from refjs.support.internal_error import InternalError
 from refjs.testing import InProcessServer

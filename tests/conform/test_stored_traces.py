@@ -14,7 +14,7 @@ from refjs.conform.traces.api_levels import required_api_level
 from refjs.conform.traces.run import normalized_refjs_replies
 from refjs.conform.traces.stored import read_cases, read_corpus, read_named_cases, write_cases
 from refjs.conform.traces.trace import Request
-from refjs.core.types.profile import profile
+from refjs.core.types.release_behaviour import profile
 from tests.compiled_core import CORE_IS_COMPILED, needs_interpreted_core
 from tools.trace_corpus.__main__ import check_subjects, choose, explore, find_differing_on_nats_server
 from tools.trace_corpus.reach import Meter

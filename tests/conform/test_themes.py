@@ -8,7 +8,7 @@ from refjs.conform.generator.draft import Draft, Option
 from refjs.conform.generator.generate import ANY_SERVER, OPERATIONS, generate_trace
 from refjs.conform.generator.themes import draw_theme
 from refjs.conform.traces.trace import Request, Trace
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 
 
 def _has_ttl_beside_max_age(trace: Trace) -> bool:

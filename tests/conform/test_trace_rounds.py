@@ -12,7 +12,7 @@ from refjs.conform.traces.replay import replay_and_find_mismatch, shifted_earlie
 from refjs.conform.traces.trace import Trace
 from refjs.core.broker.broker import Broker
 from refjs.core.engine.options import BrokerOptions
-from refjs.core.types.profile import DEFAULT, Profile, profile
+from refjs.core.types.release_behaviour import DEFAULT, ReleaseBehaviour, profile
 from refjs.core.types.units import MILLISECOND
 from tests.support.stream_scenario import PACE, Scenario
 
@@ -23,7 +23,7 @@ LATE = 900
 """The server's timers lose 1 ms in this many ms."""
 
 
-def played(trace: Trace, release: Profile = DEFAULT) -> Recording:
+def played(trace: Trace, release: ReleaseBehaviour = DEFAULT) -> Recording:
     """Return the recording of ``trace`` on refjs."""
     broker = Broker(BrokerOptions(profile=release), now=EPOCH, seed=1)
     (recording,) = play(BrokerLink(broker), [trace], ["trace0"], checks=True)

@@ -28,7 +28,7 @@ from refjs.conform.traces.run import TraceDeviation, normalized_refjs_replies
 from refjs.conform.traces.setup import Account, Import, Limits, Setup, User
 from refjs.conform.traces.stored import read_corpus
 from refjs.conform.traces.trace import Restart, Trace, TraceError, restarts_of, setups_of
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 
 SERVE: Final = f"{sys.executable} -m refjs serve"
 TWO: Final = Setup(accounts=(Account(name="A"), Account(name="B")))

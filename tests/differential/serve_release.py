@@ -2,11 +2,11 @@
 
 import sys
 
-from refjs.core.types import profile
+from refjs.core.types import release_behaviour
 
 if __name__ == "__main__":
     # This must precede the server's imports.
-    vars(profile)["DEFAULT"] = vars(profile)["UNIMITATED"] = profile.profile(sys.argv[1])
+    vars(release_behaviour)["DEFAULT"] = vars(release_behaviour)["UNIMITATED"] = release_behaviour.profile(sys.argv[1])
     from refjs.cli.main import main
 
     sys.exit(main(["serve", *sys.argv[2:]]))

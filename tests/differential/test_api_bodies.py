@@ -14,7 +14,7 @@ from refjs.core.api_json.fields import is_empty_request
 from refjs.core.errors.table import BAD_REQUEST, INVALID_JSON, NOT_EMPTY_REQUEST, ApiError
 from refjs.core.jetstream.consumers.pull_requests import refusal_of
 from refjs.core.types.config import ConsumerConfig, PriorityPolicy
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 from refjs.testing.peer import RealServer, distributed_nats_server
 from tests.differential.api_bodies import FIELDS, PULLS, SYNTAX, TIMES
 from tests.released_server import followed
@@ -22,7 +22,7 @@ from tests.support.requester import Json, Requester, error_of
 
 pytestmark = pytest.mark.peer
 
-Decoder = Callable[[bytes, Profile], object]
+Decoder = Callable[[bytes, ReleaseBehaviour], object]
 
 ENDPOINTS: Final[list[tuple[str, Decoder]]] = [
     ("STREAM.CREATE.Z", stream_config_request.decode_stream_config),

@@ -26,7 +26,7 @@ from refjs.conform.hunting.triage import Triage
 from refjs.conform.owned import OwnedServer
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.trace import Request, Trace
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.support.processes.supervisor import poll_for
 
 _ENDING: Final = f"{sys.executable} -m tests.hunting.ending_server {{port}}"

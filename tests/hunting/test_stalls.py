@@ -20,7 +20,7 @@ from refjs.conform.owned import OwnedServer
 from refjs.conform.reports.failures import failure_from_crash
 from refjs.conform.reports.scripts import reproduce_call_argument
 from refjs.conform.traces.trace import Request, Trace
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.units import SECOND
 
 _STALLING: Final = f"{sys.executable} -m tests.hunting.stalling_server {{port}}"

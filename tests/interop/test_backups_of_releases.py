@@ -20,7 +20,7 @@ from refjs.conform.traces.play import play
 from refjs.conform.traces.player import Player
 from refjs.core.storage.archive import CONSUMERS as CONSUMER_RECORDS
 from refjs.core.storage.archive import ArchiveReader
-from refjs.core.types.profile import profile
+from refjs.core.types.release_behaviour import profile
 from refjs.core.wire import headers
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 from tests.support.backups import decode_s2, download, upload

@@ -29,7 +29,7 @@ from refjs.conform.hunting.symptoms import difference_signature, has_symptom
 from refjs.conform.owned import OwnedServer
 from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.trace import Trace
-from refjs.core.types.profile import RELEASES, profile
+from refjs.core.types.release_behaviour import RELEASES, profile
 from tests.released_server import build_nats_server
 from tests.search.bug_patterns import BugPattern, format_step, load_patterns
 from tools.released_binaries import fetch

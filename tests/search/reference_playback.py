@@ -10,7 +10,7 @@ from refjs.conform.traces.player import Player
 from refjs.conform.traces.run import PREFIX, LocalServer
 from refjs.conform.traces.setup import password_connect_fields
 from refjs.conform.traces.trace import Request, Step, Trace, has_restarts
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.units import SECOND
 from refjs.core.wire.client import PING, MsgReceived
 from refjs.support.frames import decode_utf8_lossless

@@ -42,7 +42,7 @@ from refjs.core.stream.entries import Expire, Fire, Publish
 from refjs.core.types.config import DeliverPolicy
 from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.plain import decode_stream_config
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.units import Nanos, Seq
 from tests.search.judge import Judge, Verdict
 from tests.search.stream_contents import Content, read_messages, read_unacked

@@ -63,7 +63,7 @@ def test_version_flag_imports_only_the_command_line_modules() -> None:
         "refjs.core.lazy_dataclass",
         "refjs.core.types",
         "refjs.core.types.digits",
-        "refjs.core.types.profile",
+        "refjs.core.types.release_behaviour",
     }
 
 

@@ -12,7 +12,7 @@ from refjs.core.replica.replica import Replica
 from refjs.core.storage.cipher import Keyring
 from refjs.core.storage.disk import Disk
 from refjs.core.types.config import StreamConfig
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.rng import Rng
 from sim.checkers.online.replica_audit import copy_to_memory_disk
 from sim.world.disk import Fate, SimDisk

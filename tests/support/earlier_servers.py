@@ -6,7 +6,7 @@ from typing import Final
 
 import pytest
 
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.testing.peer import built_nats_server
 from tools.released_binaries import fetch
 

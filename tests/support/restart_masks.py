@@ -14,7 +14,7 @@ from refjs.conform.traces.compare import Mismatch, Observations, json_body_of, w
 from refjs.conform.traces.differences import first_mismatch_per_lane
 from refjs.conform.traces.run import TOLERANCE
 from refjs.conform.traces.trace import Restart, Trace, has_restarts, setups_of
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 
 _CREATED: Final = "io.nats.jetstream.api.v1.consumer_create_response"
 _NEVER: Final = "0001-01-01T00:00:00Z"
@@ -47,7 +47,7 @@ def mask_restart_bugs() -> Iterator[None]:
 
 def _compare_masked(
     trace: Trace,
-    profile: Profile,
+    profile: ReleaseBehaviour,
     ours: Observations,
     theirs: Observations,
     leeway: int,

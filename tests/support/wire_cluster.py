@@ -8,7 +8,7 @@ from typing import Any, Final
 from refjs.conform.clusters.actions import Action, Layout, Verb, Via
 from refjs.conform.clusters.operator import API, Operator
 from refjs.conform.clusters.servers import Cores, Processes, Servers
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.units import SECOND
 from refjs.reference import ApiError, PubAck
 from refjs.reference.cluster import ClusterInfo

@@ -15,7 +15,7 @@ from refjs.conform.traces.builder import Case
 from refjs.conform.traces.trace import Request, Restart, Step, has_restarts
 from refjs.core.consumer.consumer import Consumer
 from refjs.core.stream.stream import Stream
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 
 type Pairs = dict[int, int]
 """For the number of each branch, a bit for each feature with which it was taken."""

@@ -19,7 +19,7 @@ from refjs.conform.traces.replication import map_stream_config
 from refjs.conform.traces.trace import REST, Request, Step, Trace
 from refjs.core.api_json.consumer_requests import CONSUMER_CONFIG
 from refjs.core.api_json.stream_config_request import STREAM_CONFIG
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 
 TITLE: Final = "Every response matches the reference."
 _STEPS_MAX: Final = 70

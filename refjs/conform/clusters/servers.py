@@ -26,7 +26,7 @@ from refjs.core.cluster.routes.events import Retiring
 from refjs.core.engine.announcement import Announcement
 from refjs.core.engine.events import Announced, ConnectionClosed, Received, Stopping
 from refjs.core.engine.options import BrokerOptions
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import SECOND, ConnId, Nanos, ServerId
 from refjs.core.wire.parser import Parser
@@ -120,7 +120,7 @@ class _End:
 class Cores(Servers):
     """A cluster of refjs cores in virtual time. A leaf node is transparent, so its clients use the first server."""
 
-    def __init__(self, layout: Layout, profile: Profile, seed: int = 1) -> None:
+    def __init__(self, layout: Layout, profile: ReleaseBehaviour, seed: int = 1) -> None:
         super().__init__(layout)
         self._profile = profile
         self._rng = Rng(seed)

@@ -13,7 +13,7 @@ from refjs.core.broker.broker import Broker
 from refjs.core.engine.events import Effect, Event
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.storage.memory import MemoryDisk
-from refjs.core.types.profile import DEFAULT, profile
+from refjs.core.types.release_behaviour import DEFAULT, profile
 from refjs.core.types.units import MICROSECOND, MILLISECOND, ConnId, Nanos
 from refjs.support.driver import EPOCH, Driver, Steps
 

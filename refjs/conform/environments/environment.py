@@ -17,7 +17,7 @@ from refjs.conform.traces.builder import has_message_or_id_expiry, has_pause
 from refjs.conform.traces.replication import Fault, add_replicas
 from refjs.conform.traces.setup import Setup
 from refjs.conform.traces.trace import Ack, FormCluster, Request, Restart, Step, Trace, has_restarts
-from refjs.core.types.profile import DEFAULT, Profile
+from refjs.core.types.release_behaviour import DEFAULT, ReleaseBehaviour
 from refjs.core.types.units import MILLISECOND
 
 _SHORT_MS: Final = (130, 210, 410)
@@ -66,7 +66,7 @@ class Environment(NamedTuple):
     """The faults of whole servers of the cluster."""
 
 
-def rewrite_trace(trace: Trace, environment: Environment, seed: int, profile: Profile = DEFAULT) -> Generated:
+def rewrite_trace(trace: Trace, environment: Environment, seed: int, profile: ReleaseBehaviour = DEFAULT) -> Generated:
     """Return the form of a standalone trace that runs in ``environment``. ``seed`` decides where its events go."""
     return _Rewriting(trace, environment, seed, profile).build_trace()
 
@@ -79,7 +79,7 @@ def _changes_stored_state(step: Step) -> bool:
 
 @final
 class _Rewriting:
-    def __init__(self, trace: Trace, environment: Environment, seed: int, profile: Profile) -> None:
+    def __init__(self, trace: Trace, environment: Environment, seed: int, profile: ReleaseBehaviour) -> None:
         if environment.cluster:
             environment = environment._replace(timers=Timers.LONG, restarts=())
         self._trace, self._environment = trace, environment

@@ -15,7 +15,7 @@ from refjs.conform.traces.builder import Object, TraceBuilder
 from refjs.conform.traces.run import PREFIX
 from refjs.conform.traces.trace import MARK, Restart, Step, Trace
 from refjs.core.jetstream.streams.stream_host import StreamHost
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 
 _PACE: Final = 12
 _TIMED_PACE: Final = 15
@@ -86,7 +86,12 @@ class Draft(TraceBuilder):
     """The random trace with the given seed and number. ``fixed`` decides some features instead of chance."""
 
     def __init__(
-        self, seed: int, number: int, profile: Profile, fixed: Mapping[str, bool], theme: frozenset[str] = frozenset()
+        self,
+        seed: int,
+        number: int,
+        profile: ReleaseBehaviour,
+        fixed: Mapping[str, bool],
+        theme: frozenset[str] = frozenset(),
     ) -> None:
         self.theme = theme
         self.chance = Random(f"{seed}/{number}")  # noqa: S311 - not a secret

@@ -8,7 +8,7 @@ from refjs.conform.generator.draft import Draft, Option
 from refjs.conform.traces.compare import UNORDERED
 from refjs.conform.traces.player import Recording
 from refjs.conform.traces.trace import Trace
-from refjs.core.types.profile import DEFAULT, Profile
+from refjs.core.types.release_behaviour import DEFAULT, ReleaseBehaviour
 
 _LENGTHS: Final = (8, 14, 14, 22, 22, 34)
 _LONGER: Final = 3
@@ -104,7 +104,7 @@ def generate_trace(
     seed: int,
     number: int,
     fixed: Mapping[str, bool] | None = None,
-    profile: Profile = DEFAULT,
+    profile: ReleaseBehaviour = DEFAULT,
     theme: frozenset[str] = frozenset(),
 ) -> Generated:
     """Return the random trace with this seed and number, which uses only the features of the release ``profile``.

@@ -9,7 +9,7 @@ from refjs.conform.traces.run import PREFIX, LocalServer
 from refjs.conform.traces.setup import password_connect_fields
 from refjs.conform.traces.trace import MARK, Restart, Step, Trace
 from refjs.core.jetstream.streams.stream_host import StreamHost
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 
 _NAME: Final = "0"
@@ -20,7 +20,7 @@ _GLOBAL_ACCOUNT: Final = "$G"
 class Rehearsal:
     """A refjs server and a player whose trace grows. Times are in ms since the trace began."""
 
-    def __init__(self, profile: Profile, *, has_disk: bool) -> None:
+    def __init__(self, profile: ReleaseBehaviour, *, has_disk: bool) -> None:
         self._server = LocalServer(profile, has_disk=has_disk)
         self._link = link = self._server.link
         self._steps: list[Step] = []

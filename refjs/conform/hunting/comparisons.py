@@ -35,7 +35,7 @@ from refjs.conform.traces.run import TraceDeviation, refjs_replies_or_error
 from refjs.conform.traces.stage import Performer, Stage
 from refjs.conform.traces.stretch import scale_trace_times
 from refjs.conform.traces.trace import Request, Restart, Trace, restarts_of, setups_of
-from refjs.core.types.profile import DEFAULT, Profile
+from refjs.core.types.release_behaviour import DEFAULT, ReleaseBehaviour
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 
 STRETCHED: Final = (3, 5, 8)
@@ -97,7 +97,7 @@ class Target(NamedTuple):
     """A server under test, with the settings for comparing it with refjs."""
 
     url: str
-    profile: Profile = DEFAULT
+    profile: ReleaseBehaviour = DEFAULT
     """The profile of the nats-server release that refjs imitates during the comparison."""
     restart: Restarter | None = None
     factors: Sequence[int] = STRETCHED
@@ -110,7 +110,7 @@ class Target(NamedTuple):
     """Whether differences that no official client acts on count as differences."""
     reset: Callable[[], None] | None = None
     """A function that starts the server with an empty store and its default settings."""
-    expect: Callable[[Trace, Profile], Observations] = refjs_replies_or_error
+    expect: Callable[[Trace, ReleaseBehaviour], Observations] = refjs_replies_or_error
     """A function that returns the replies of refjs to a trace."""
     passed: Collection[str] = ()
     """The details of a response whose differences count only if nothing else differs. A hunt adds to them."""

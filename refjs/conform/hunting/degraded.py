@@ -26,7 +26,7 @@ from refjs.conform.hunting.on_clusters import ClusterCrashError
 from refjs.conform.language.differences import diff_message_parts, exact_pattern
 from refjs.conform.language.matching import Json, get_nested_field
 from refjs.conform.reports import failures
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.search.confirmation import Counts, Side
 from refjs.search.loop import Loop, Task
 from refjs.search.workers import ThreadPool

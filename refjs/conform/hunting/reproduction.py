@@ -41,7 +41,7 @@ from refjs.conform.running.shared_server import refuse_capturing_streams
 from refjs.conform.traces import trace
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.run import TraceDeviation
-from refjs.core.types.profile import profile
+from refjs.core.types.release_behaviour import profile
 from refjs.search.confirmation import Counts, Side
 from refjs.support import vocabulary
 from refjs.support.exit_codes import Exit

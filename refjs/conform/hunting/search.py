@@ -32,7 +32,7 @@ from refjs.conform.traces.run import TraceDeviation
 from refjs.conform.traces.setup import Setup
 from refjs.conform.traces.stored import read_corpus
 from refjs.conform.traces.trace import Trace
-from refjs.core.types.profile import profile
+from refjs.core.types.release_behaviour import profile
 from refjs.search.workers import POLL_SECONDS
 from refjs.support.internal_error import InternalError
 from refjs.support.processes import supervisor

@@ -21,7 +21,7 @@ from refjs.conform.traces.run import refjs_replies_or_error
 from refjs.conform.traces.setup import Account, Setup
 from refjs.conform.traces.stored import read_corpus
 from refjs.conform.traces.trace import Request, Restart, Trace, has_restarts, restarts_of, setups_of
-from refjs.core.types.profile import DEFAULT, Profile
+from refjs.core.types.release_behaviour import DEFAULT, ReleaseBehaviour
 
 _WITH_ACCOUNTS: Final = Setup(accounts=(Account(name="A"),))
 _SETUP_BATCH: Final = 40
@@ -46,7 +46,7 @@ class Supply:
         self,
         need: Need,
         seed: int,
-        profile: Profile = DEFAULT,
+        profile: ReleaseBehaviour = DEFAULT,
         part: Part = Part.ALL,
         *,
         selection: Selection = Selection(),  # noqa: B008 (it is immutable)
@@ -71,7 +71,7 @@ class Supply:
             return filter(_is_quick, cases)
         return self._yield_cluster_cases() if self._need is Need.CLUSTER else self._yield_cases_with_restarts()
 
-    def expect(self, trace: Trace, profile: Profile) -> Observations:
+    def expect(self, trace: Trace, profile: ReleaseBehaviour) -> Observations:
         """Return the replies of refjs to ``trace``. They are kept for its next plays, such as the control's."""
         latest, entry = self._latest, self._expected.pop(id(trace), None)
         if entry is None and latest is not None and latest.trace is trace:

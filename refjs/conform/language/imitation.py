@@ -10,7 +10,7 @@ from enum import StrEnum, unique
 from typing import Final
 
 from refjs.conform.language.matching import Json
-from refjs.core.types.profile import ADDITIONS
+from refjs.core.types.release_behaviour import ADDITIONS
 
 _READ_FIELDS: Final = frozenset(
     """

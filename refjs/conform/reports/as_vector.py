@@ -35,7 +35,7 @@ from refjs.conform.traces.trace import (
     Unsubscribe,
     setups_of,
 )
-from refjs.core.types.profile import DEFAULT, Profile
+from refjs.core.types.release_behaviour import DEFAULT, ReleaseBehaviour
 from refjs.core.types.units import MILLISECOND
 from refjs.support.frames import decode_utf8_lossless, encode_utf8_lossless
 
@@ -85,7 +85,7 @@ class _Due(NamedTuple):
     heard: Heard
 
 
-def convert_to_vector(case: Case, profile: Profile = DEFAULT) -> Object:
+def convert_to_vector(case: Case, profile: ReleaseBehaviour = DEFAULT) -> Object:
     """Convert a test case to a JSON vector. Raise ``NoVectorError`` if the conversion is impossible.
 
     ``profile`` selects the nats-server release whose responses are expected.

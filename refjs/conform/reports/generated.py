@@ -19,7 +19,7 @@ from refjs.conform.language.matching import Json, PatternError
 from refjs.conform.reports.as_vector import NoVectorError, convert_to_vector, stable_vector_id
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.stored import read_corpus, read_named_cases
-from refjs.core.types.profile import DEFAULT, Profile, profile
+from refjs.core.types.release_behaviour import DEFAULT, ReleaseBehaviour, profile
 from refjs.search.signals import leave_process_group
 from refjs.search.workers import STOP_REQUESTED, ProcessPool
 from refjs.support.terminal import Progress
@@ -36,7 +36,7 @@ _UNUSUAL: Final = re.compile(r"[^\w=.,+-]+")
 _LONGEST: Final = 80
 
 
-def choose(globs: Sequence[str], requirements: Sequence[str], wanted: Profile = DEFAULT) -> list[Case]:
+def choose(globs: Sequence[str], requirements: Sequence[str], wanted: ReleaseBehaviour = DEFAULT) -> list[Case]:
     """Return the cases whose name or ID matches a glob and that check one of ``requirements``.
 
     An empty list of globs or requirements matches every case. If both are empty, the result is only the corpus.
@@ -56,7 +56,7 @@ def choose(globs: Sequence[str], requirements: Sequence[str], wanted: Profile = 
 
 @contextmanager
 def convert_cases_in_background(
-    cases: Sequence[Case], wanted: Profile = DEFAULT
+    cases: Sequence[Case], wanted: ReleaseBehaviour = DEFAULT
 ) -> Iterator[tuple[Iterable[Entry], Mapping[str, Case]]]:
     """Convert ``cases`` to test vectors in the background, while other vectors run.
 
@@ -81,7 +81,7 @@ def _build_vector_entries(
                 yield entry
 
 
-def export_vectors(folder: Path, wanted: Profile, progress: Progress) -> int:
+def export_vectors(folder: Path, wanted: ReleaseBehaviour, progress: Progress) -> int:
     """Write the built-in and generated vectors to ``folder``, and return the number of vectors written."""
     count = 0
     for path in sorted(corpus.VECTORS.glob("*/*.json")):
@@ -138,7 +138,7 @@ def _convert_chunk_to_vectors(release: str, cases: Sequence[Case]) -> _Converted
     return [_case_to_vector_or_none(case, profile(release)) for case in cases if not STOP_REQUESTED.is_set()]
 
 
-def _case_to_vector_or_none(case: Case, wanted: Profile) -> dict[str, Json] | None:
+def _case_to_vector_or_none(case: Case, wanted: ReleaseBehaviour) -> dict[str, Json] | None:
     try:
         return convert_to_vector(case, wanted)
     except NoVectorError:

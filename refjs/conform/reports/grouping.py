@@ -33,7 +33,7 @@ from refjs.conform.reports.settings import Setting, settings_used_by_steps
 from refjs.conform.reports.severity import ORDER
 from refjs.conform.reports.triggers import Trigger, find_fatal_steps, find_trigger, list_shared_settings
 from refjs.conform.running.interpreter import step_index_from_location
-from refjs.core.types.profile import RELEASES
+from refjs.core.types.release_behaviour import RELEASES
 
 SAME_ID: Final = "same rule or settings, and same symptom"
 SAME_RULE: Final = "same rule and symptom"

@@ -7,7 +7,7 @@ from typing import Final
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.stripping import strip_request
 from refjs.conform.traces.trace import Request, Step, Trace
-from refjs.core.types.profile import ADDITIONS, Profile
+from refjs.core.types.release_behaviour import ADDITIONS, ReleaseBehaviour
 
 _AMBIGUOUS: Final = ("batch", "consumer")
 """The new fields whose names nats-server 2.10 already has in other requests."""
@@ -81,14 +81,14 @@ _CONSUMER_LIMITS: Final = frozenset(
 )
 
 
-def is_trace_applicable(trace: Trace, profile: Profile) -> bool:
+def is_trace_applicable(trace: Trace, profile: ReleaseBehaviour) -> bool:
     """Return whether ``profile`` describes how its release is meant to respond to everything in ``trace``."""
     if required_api_level(trace) > profile.api_level:
         return False
     return profile.api_level >= _NORMALISING or not any(map(_has_negative_limit, trace.steps))
 
 
-def restrict_to_release(trace: Trace, profile: Profile) -> Trace:
+def restrict_to_release(trace: Trace, profile: ReleaseBehaviour) -> Trace:
     """Return ``trace`` without the headers, fields and steps that keep it from being applicable."""
 
     def is_allowed(step: Step) -> bool:

@@ -21,7 +21,7 @@ from refjs.conform.language import imitation
 from refjs.conform.language.matching import Json
 from refjs.conform.traces.player import Heard, Recording
 from refjs.conform.traces.trace import FETCHES_REST, MARK
-from refjs.core.types.profile import DEFAULT, Profile
+from refjs.core.types.release_behaviour import DEFAULT, ReleaseBehaviour
 from refjs.core.types.time_text import TimeTextError, parse_time
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.core.wire.client import MsgReceived
@@ -215,7 +215,7 @@ def _get_message_headers(described: Json) -> str:
 
 
 def compare_for_profile(
-    profile: Profile,
+    profile: ReleaseBehaviour,
     ours: Observations,
     theirs: Observations,
     tolerance: int,

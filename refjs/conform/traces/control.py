@@ -12,7 +12,7 @@ from refjs.conform.language.matching import Json
 from refjs.conform.traces.compare import ANY_TIME, Mismatch, Observations, serialize_without_times
 from refjs.conform.traces.differences import first_mismatch_per_lane
 from refjs.conform.traces.run import TraceDeviation
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.search.confirmation import Counts, Side
 
 _ABSENT: Final = "absent"

@@ -18,7 +18,7 @@ from refjs.conform.traces.compare import (
     serialize_without_times,
 )
 from refjs.conform.traces.trace import Request, Trace
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 
 UNSETTLED: Final = "unsettled"
 """The name prefix that marks a request whose response may show a consumer, mirror or source before it has caught up.
@@ -47,7 +47,7 @@ _PULL: Final = "$JS.API.CONSUMER.MSG.NEXT."
 
 def first_mismatch_per_lane(  # noqa: PLR0913 (independent options)
     trace: Trace,
-    profile: Profile,
+    profile: ReleaseBehaviour,
     ours: Observations,
     theirs: Observations,
     tolerance: int,

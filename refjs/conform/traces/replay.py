@@ -25,7 +25,7 @@ from refjs.conform.traces.normalize import drop_heartbeats_before_messages, said
 from refjs.conform.traces.player import Recording
 from refjs.conform.traces.run import TOLERANCE, TraceDeviation, refjs_replies_or_error, with_jitter
 from refjs.conform.traces.trace import Restart, Step, Trace
-from refjs.core.types.profile import DEFAULT, Profile
+from refjs.core.types.release_behaviour import DEFAULT, ReleaseBehaviour
 from refjs.core.types.units import MILLISECOND
 
 _SHIFTS: Final = 4
@@ -40,7 +40,7 @@ def replay_and_find_mismatch(  # noqa: PLR0913 (independent options)
     trace: Trace,
     recording: Recording,
     factor: int,
-    profile: Profile = DEFAULT,
+    profile: ReleaseBehaviour = DEFAULT,
     *,
     jitter: bool,
     strict: bool = True,

@@ -18,7 +18,7 @@ from refjs.core.broker.broker import Broker
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.turn import DEFAULT_LIMITS, TurnLimits
 from refjs.core.storage.memory import MemoryDisk
-from refjs.core.types.profile import DEFAULT, Profile
+from refjs.core.types.release_behaviour import DEFAULT, ReleaseBehaviour
 from refjs.core.types.units import MILLISECOND, Nanos
 from refjs.search.confirmation import Counts
 
@@ -55,12 +55,12 @@ class TraceDeviation(NamedTuple):
     """If it is set, the server differs from a control, whose replies ``ours`` holds."""
 
 
-def normalized_refjs_replies(trace: Trace, profile: Profile = DEFAULT) -> Observations:
+def normalized_refjs_replies(trace: Trace, profile: ReleaseBehaviour = DEFAULT) -> Observations:
     """Play ``trace`` on a new refjs broker with the given profile, and return the normalised replies."""
     return normalize_recording(raw_refjs_recording(trace, PREFIX, profile))
 
 
-def refjs_replies_or_error(trace: Trace, profile: Profile = DEFAULT) -> Observations:
+def refjs_replies_or_error(trace: Trace, profile: ReleaseBehaviour = DEFAULT) -> Observations:
     """Play ``trace`` on refjs and return the replies. If refjs fails, return the error text as the only reply."""
     try:
         return normalized_refjs_replies(trace, profile)
@@ -68,7 +68,7 @@ def refjs_replies_or_error(trace: Trace, profile: Profile = DEFAULT) -> Observat
         return {"refjs": [str(error)]}
 
 
-def raw_refjs_recording(trace: Trace, prefix: str, profile: Profile = DEFAULT) -> Recording:
+def raw_refjs_recording(trace: Trace, prefix: str, profile: ReleaseBehaviour = DEFAULT) -> Recording:
     """Play ``trace`` on a new refjs broker and return the replies without normalising them.
 
     ``prefix`` replaces the ``%`` placeholder in the trace's names and subjects.
@@ -84,7 +84,7 @@ class LocalServer:
     """A refjs broker in this process that a trace can restart and configure."""
 
     def __init__(
-        self, profile: Profile, *, has_disk: bool, ping_interval: Nanos = 0, turn: TurnLimits = DEFAULT_LIMITS
+        self, profile: ReleaseBehaviour, *, has_disk: bool, ping_interval: Nanos = 0, turn: TurnLimits = DEFAULT_LIMITS
     ) -> None:
         self._profile = profile
         self._turn = turn

@@ -14,7 +14,7 @@ import msgspec
 
 from refjs.conform.traces.api_levels import is_trace_applicable
 from refjs.conform.traces.builder import Case
-from refjs.core.types.profile import DEFAULT, Profile
+from refjs.core.types.release_behaviour import DEFAULT, ReleaseBehaviour
 
 CORPUS: Final = Path(__file__).with_name("corpus.jsonl.zst")
 _NAMED: Final = Path(__file__).with_name("named_cases.jsonl.zst")
@@ -22,17 +22,17 @@ _DECODER: Final = msgspec.json.Decoder(Case)
 _LEVEL: Final = 19
 
 
-def read_corpus(profile: Profile = DEFAULT) -> Iterator[Case]:
+def read_corpus(profile: ReleaseBehaviour = DEFAULT) -> Iterator[Case]:
     """Yield the traces of the corpus that apply to a release. Those that reach the most come first."""
     return read_cases(CORPUS, profile)
 
 
-def read_named_cases(profile: Profile = DEFAULT) -> Iterator[Case]:
+def read_named_cases(profile: ReleaseBehaviour = DEFAULT) -> Iterator[Case]:
     """Yield the named cases that apply to a release. Those that crash some releases come last."""
     return read_cases(_NAMED, profile)
 
 
-def read_cases(path: Path, profile: Profile = DEFAULT) -> Iterator[Case]:
+def read_cases(path: Path, profile: ReleaseBehaviour = DEFAULT) -> Iterator[Case]:
     """Yield the cases of a file that apply to a release."""
     with zstd.open(path) as lines:
         for case in map(_DECODER.decode, lines):

@@ -9,7 +9,7 @@ from typing import Final, final
 from refjs.core.account.config import Permissions, ResponseRule, SubjectRule
 from refjs.core.subject.grammar import ANY_REST, DOT, is_subset
 from refjs.core.subject.interest import Interest
-from refjs.core.types.profile import DEFAULT, Profile
+from refjs.core.types.release_behaviour import DEFAULT, ReleaseBehaviour
 from refjs.core.types.units import Nanos, Subject
 
 _KNOWN_MAX: Final = 1 << 12
@@ -122,7 +122,7 @@ class CompiledPermissions:
         permissions: Permissions,
         clock: Callable[[], Nanos],
         lists: SubjectLists | None = None,
-        profile: Profile = DEFAULT,
+        profile: ReleaseBehaviour = DEFAULT,
     ) -> None:
         """Compile ``permissions``, reusing the precompiled ``lists`` if they are given."""
         self._profile = profile

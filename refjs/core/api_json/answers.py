@@ -13,7 +13,6 @@ from refjs.core.errors.table import ApiError
 from refjs.core.types.config import StreamConfig
 from refjs.core.types.json_text import encode_string_array, encode_string_map, quote
 from refjs.core.types.message import StoredMessage
-from refjs.core.types.profile import Profile
 from refjs.core.types.records import (
     NEVER,
     AccountInfo,
@@ -25,6 +24,7 @@ from refjs.core.types.records import (
     StreamInfo,
     StreamState,
 )
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 from refjs.core.types.time_text import format_time
 from refjs.core.types.units import Nanos, Seq
 
@@ -98,14 +98,14 @@ def encode_pub_ack_error(stream: str, error: ApiError) -> bytes:
 # -- streams ---------------------------------------------------------------------------------------------------------
 
 
-def encode_stream_create_response(info: StreamInfo, profile: Profile, *, did_create: bool = True) -> bytes:
+def encode_stream_create_response(info: StreamInfo, profile: ReleaseBehaviour, *, did_create: bool = True) -> bytes:
     """Encode the response to a STREAM.CREATE request (STR-CRT-002)."""
     return _encode_typed_response(
         "stream_create_response", f",{_stream_info_json(info, profile)}" + (',"did_create":true' if did_create else "")
     )
 
 
-def encode_restore_complete_response(info: StreamInfo, profile: Profile) -> bytes:
+def encode_restore_complete_response(info: StreamInfo, profile: ReleaseBehaviour) -> bytes:
     """Encode the final response of a successful stream restore (STR-RST-002)."""
     if info.cluster is None:  # A standalone nats-server leaves out the status of a mirror and of sources.
         info = StreamInfo(info.config, info.created, info.state, info.ts)
@@ -125,13 +125,13 @@ def encode_stream_restore_response(deliver_subject: str) -> bytes:
 
 
 def encode_stream_update_response(
-    info: StreamInfo, profile: Profile, *, domain: str = "", kind: str = "stream_update_response"
+    info: StreamInfo, profile: ReleaseBehaviour, *, domain: str = "", kind: str = "stream_update_response"
 ) -> bytes:
     """Encode the STREAM.UPDATE response, or another response type with the same fields (STR-UPD-010)."""
     return _encode_typed_response(kind, "," + _stream_info_json(info, profile, _domain_json(domain)))
 
 
-def stream_info(info: StreamInfo, page: Page, profile: Profile, *, leader: str, domain: str = "") -> bytes:
+def stream_info(info: StreamInfo, page: Page, profile: ReleaseBehaviour, *, leader: str, domain: str = "") -> bytes:
     """Encode the response to a STREAM.INFO request (STR-INF-001).
 
     ``page`` holds the paging fields for the list of subjects.
@@ -152,7 +152,7 @@ def stream_names(page: Page, names: list[str], *, clustered: bool = False) -> by
     return _encode_typed_response("stream_names_response", f'{_paging_json(page)},"streams":{shown}')
 
 
-def stream_list_item_json(info: StreamInfo, profile: Profile) -> bytes:
+def stream_list_item_json(info: StreamInfo, profile: ReleaseBehaviour) -> bytes:
     """Encode one stream for a STREAM.LIST response, without the server version in its metadata (STR-CFG-037)."""
     return f"{{{_stream_info_json(info, None if profile.versioned_assets else profile)}}}".encode()
 
@@ -189,12 +189,12 @@ def encode_stream_msg_get_response(message: StoredMessage, *, no_headers: bool =
 # -- consumers -------------------------------------------------------------------------------------------------------
 
 
-def consumer(kind: str, info: ConsumerInfo, profile: Profile) -> bytes:
+def consumer(kind: str, info: ConsumerInfo, profile: ReleaseBehaviour) -> bytes:
     """Encode the response to a CONSUMER.CREATE or CONSUMER.INFO request (CON-API-011)."""
     return _encode_typed_response(kind, "," + consumer_info_fields(info, profile))
 
 
-def encode_consumer_reset_response(info: ConsumerInfo, seq: Seq, profile: Profile) -> bytes:
+def encode_consumer_reset_response(info: ConsumerInfo, seq: Seq, profile: ReleaseBehaviour) -> bytes:
     """Encode the CONSUMER.RESET response, which includes the sequence at which delivery resumes (CON-RST-001)."""
     return _encode_typed_response(
         "consumer_reset_response", f',{consumer_info_fields(info, profile)},"reset_seq":{seq}'
@@ -232,7 +232,7 @@ def consumer_pause(until: Nanos | None, now: Nanos) -> bytes:
 # -- the account -----------------------------------------------------------------------------------------------------
 
 
-def encode_account_info(info: AccountInfo, profile: Profile) -> bytes:
+def encode_account_info(info: AccountInfo, profile: ReleaseBehaviour) -> bytes:
     """Encode the response to an account info request (STR-API-020)."""
     level = f'"level":{profile.api_level},' if profile.api_level else ""
     tiers = ",".join([f"{quote(name)}:{{{_account_usage_json(tier)}}}" for name, tier in info.tiers.items()])
@@ -276,7 +276,9 @@ def _alternates_json(info: StreamInfo, domain: str) -> str:
     return ',"alternates":[' + ",".join([f'{{"name":{quote(name)}{where}}}' for name in info.alternates]) + "]"
 
 
-def _stream_info_json(info: StreamInfo, profile: Profile | None, placed: str = "", alternates: str = "") -> str:
+def _stream_info_json(
+    info: StreamInfo, profile: ReleaseBehaviour | None, placed: str = "", alternates: str = ""
+) -> str:
     """Encode the JSON fields of a stream info.
 
     ``placed`` holds the already encoded fields that describe the stream's location. If ``profile`` is None, the server
@@ -296,7 +298,7 @@ def _mirror_and_sources_json(info: StreamInfo) -> str:
     return mirror + (f',"sources":[{shown}]' if shown else "")
 
 
-def _cluster_field_json(group: GroupInfo | None, profile: Profile | None) -> str:
+def _cluster_field_json(group: GroupInfo | None, profile: ReleaseBehaviour | None) -> str:
     """Encode the ``cluster`` field, or return an empty string on a standalone server."""
     shows_accounts = profile is None or profile.shows_leader_since
     return "" if group is None else f',"cluster":{cluster_info_json(group, shows_accounts=shows_accounts)}'
@@ -317,7 +319,7 @@ def stream_state_json(state: StreamState) -> str:
     )
 
 
-def consumer_info_fields(info: ConsumerInfo, profile: Profile | None = None, *, config: bool = True) -> str:
+def consumer_info_fields(info: ConsumerInfo, profile: ReleaseBehaviour | None = None, *, config: bool = True) -> str:
     """Encode the JSON fields of a consumer info.
 
     The consumer's configuration is included if ``config`` is true. If ``profile`` is None, the server version is not

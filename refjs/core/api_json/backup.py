@@ -27,8 +27,8 @@ from refjs.core.types.config import ConsumerConfig, StreamConfig
 from refjs.core.types.digits import parse_u64_text
 from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.json_syntax import Json
-from refjs.core.types.profile import Profile
 from refjs.core.types.records import SequenceInfo
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 from refjs.core.types.steps import Steps, sort_in_steps, split_into_chunks
 from refjs.core.types.units import Nanos, Seq
 
@@ -146,7 +146,7 @@ class ConsumerBackup:
     """The number of redeliveries of each message, by stream sequence."""
 
 
-def decode_snapshot_request(body: bytes, profile: Profile) -> SnapshotRequest | ApiError:
+def decode_snapshot_request(body: bytes, profile: ReleaseBehaviour) -> SnapshotRequest | ApiError:
     """Decode the body of a STREAM.SNAPSHOT request."""
     record = decode_request_body(body, SNAPSHOT, profile)
     if isinstance(record, ApiError):
@@ -159,7 +159,7 @@ def decode_snapshot_request(body: bytes, profile: Profile) -> SnapshotRequest | 
     )
 
 
-def decode_restore_request(body: bytes, profile: Profile) -> StreamConfig | ApiError:
+def decode_restore_request(body: bytes, profile: ReleaseBehaviour) -> StreamConfig | ApiError:
     """Decode the stream configuration from a STREAM.RESTORE request.
 
     The stream state in the request is ignored, because the restore uses the state that is stored in the backup.

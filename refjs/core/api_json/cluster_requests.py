@@ -17,7 +17,7 @@ from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.types.config import Placement
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 
 STEP_DOWN: Final = Struct("server.JSApiLeaderStepdownRequest", {"placement": PLACEMENT})
 _PEER: Final = {
@@ -47,7 +47,7 @@ class MoveRequest:
     tags: list[str]
 
 
-def decode_step_down(body: bytes, profile: Profile) -> Placement | ApiError:
+def decode_step_down(body: bytes, profile: ReleaseBehaviour) -> Placement | ApiError:
     """Decode the requested placement of the new leader from a step-down request (CLU-CHG-006).
 
     If the step-down request has an empty body, any server may become the new leader.
@@ -63,7 +63,7 @@ def decode_step_down(body: bytes, profile: Profile) -> Placement | ApiError:
     )
 
 
-def decode_peer_remove(body: bytes, kind: str, profile: Profile) -> str | ApiError:
+def decode_peer_remove(body: bytes, kind: str, profile: ReleaseBehaviour) -> str | ApiError:
     """Decode the name or ID of the server to remove from a stream's or consumer's peer set (CLU-CHG-005).
 
     ``kind`` is the type of the response to the request.
@@ -72,12 +72,12 @@ def decode_peer_remove(body: bytes, kind: str, profile: Profile) -> str | ApiErr
     return record if isinstance(record, ApiError) else record.get_string("peer") or table.BAD_REQUEST
 
 
-def decode_server_remove(body: bytes, profile: Profile) -> str | ApiError:
+def decode_server_remove(body: bytes, profile: ReleaseBehaviour) -> str | ApiError:
     """Decode the name or ID of the server to remove from the cluster (CLU-MET-007)."""
     return _read_peer_id_or_name(decode_request_body(body, _REMOVE, profile))
 
 
-def decode_server_evacuate(body: bytes, profile: Profile) -> str | ApiError:
+def decode_server_evacuate(body: bytes, profile: ReleaseBehaviour) -> str | ApiError:
     """Decode the name or ID of the server whose streams are to be moved to other servers (CLU-CHG-007)."""
     return _read_peer_id_or_name(decode_request_body(body, _EVACUATE, profile))
 
@@ -88,7 +88,7 @@ def _read_peer_id_or_name(record: Record | ApiError) -> str | ApiError:
     return record.get_string("peer_id") or record.get_string("peer") or table.BAD_REQUEST
 
 
-def decode_stream_move(body: bytes, profile: Profile) -> MoveRequest | ApiError:
+def decode_stream_move(body: bytes, profile: ReleaseBehaviour) -> MoveRequest | ApiError:
     """Decode a stream move request (CLU-CHG-009).
 
     The ``cluster`` and ``domain`` fields are ignored, because a stream can move only within one cluster.
@@ -101,7 +101,7 @@ def decode_stream_move(body: bytes, profile: Profile) -> MoveRequest | ApiError:
     )
 
 
-def decode_meta_rescue(body: bytes, profile: Profile) -> int | ApiError:
+def decode_meta_rescue(body: bytes, profile: ReleaseBehaviour) -> int | ApiError:
     """Decode the requested quorum size for the metadata group from a META.RESCUE request (CLU-MET-010)."""
     if is_empty_request(body):
         return table.BAD_REQUEST

@@ -20,12 +20,12 @@ from refjs.core.types.config import (
     SubjectTransform,
 )
 from refjs.core.types.json_members import Members
-from refjs.core.types.profile import Profile
 from refjs.core.types.records import SourceInfo
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 from refjs.core.types.time_text import format_time
 
 
-def stream_config_json(config: StreamConfig, profile: Profile | None) -> str:
+def stream_config_json(config: StreamConfig, profile: ReleaseBehaviour | None) -> str:
     """Encode a stream configuration as a JSON object."""
     members = Members()
     members.text("name", config.name)
@@ -84,7 +84,7 @@ def _add_newer_stream_fields(members: Members, config: StreamConfig) -> None:
     members.add_bool_if_true("allow_batched", value=config.allow_batched)
 
 
-def consumer_config_json(config: ConsumerConfig, profile: Profile | None) -> str:
+def consumer_config_json(config: ConsumerConfig, profile: ReleaseBehaviour | None) -> str:
     """Encode a consumer configuration as a JSON object."""
     members = Members()
     members.add_string_if_set("durable_name", config.durable_name)
@@ -134,7 +134,7 @@ def _add_newer_consumer_fields(members: Members, config: ConsumerConfig) -> None
         members.add_int_if_nonzero("priority_timeout", config.priority_timeout)
 
 
-def _metadata_with_server_version(stored: dict[str, str], profile: Profile | None) -> dict[str, str]:
+def _metadata_with_server_version(stored: dict[str, str], profile: ReleaseBehaviour | None) -> dict[str, str]:
     """Return the stored metadata, plus the server version and API level if the emulated release reports them."""
     if profile is None or not profile.versioned_assets:
         return stored

@@ -33,8 +33,8 @@ from refjs.core.errors.table import (
 )
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.types.config import AckPolicy, ConsumerConfig, DeliverPolicy, PriorityPolicy, ReplayPolicy
-from refjs.core.types.profile import Profile
 from refjs.core.types.records import NEVER
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 from refjs.core.types.units import Nanos, Seq
 
 CONSUMER_CONFIG: Final = Struct(
@@ -115,7 +115,7 @@ class ConsumerCreateRequest:
     pedantic: bool
 
 
-def decode_consumer_create(body: bytes, profile: Profile) -> ConsumerCreateRequest | ApiError:
+def decode_consumer_create(body: bytes, profile: ReleaseBehaviour) -> ConsumerCreateRequest | ApiError:
     """Decode the body of a CONSUMER.CREATE request."""
     record = decode_request_body(body, CREATE, profile)
     if isinstance(record, ApiError):
@@ -129,13 +129,13 @@ def decode_consumer_create(body: bytes, profile: Profile) -> ConsumerCreateReque
     )
 
 
-def decode_consumer_list_offset(body: bytes, profile: Profile) -> int | ApiError:
+def decode_consumer_list_offset(body: bytes, profile: ReleaseBehaviour) -> int | ApiError:
     """Decode the page offset from a CONSUMER.NAMES or CONSUMER.LIST request."""
     record = decode_optional_body(body, PAGE, profile)
     return record if isinstance(record, ApiError) else max(record.get_integer("offset"), 0)
 
 
-def decode_consumer_pause(body: bytes, profile: Profile) -> Nanos | ApiError | None:
+def decode_consumer_pause(body: bytes, profile: ReleaseBehaviour) -> Nanos | ApiError | None:
     """Decode the pause deadline from a CONSUMER.PAUSE request (CON-PAU-001, STR-API-010).
 
     Return None if the request asks to resume the consumer. A pause request whose body is not JSON also resumes the

@@ -14,8 +14,8 @@ from typing import Final, final
 
 from refjs.core.errors.table import INVALID_JSON, ApiError
 from refjs.core.types.json_syntax import Json, JsonSyntaxError, parse_json_values, parse_single_json_value
-from refjs.core.types.profile import Profile
 from refjs.core.types.quoting import go_quote
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 from refjs.core.types.time_text import TimeTextError, parse_time
 from refjs.core.types.units import Nanos
 
@@ -345,7 +345,7 @@ DURATIONS: Final = Durations("[]time.Duration")
 TEXT_MAP: Final = TextMap("map[string]string")
 
 
-def decode_request_body(body: bytes, request: Struct, profile: Profile) -> Record | ApiError:
+def decode_request_body(body: bytes, request: Struct, profile: ReleaseBehaviour) -> Record | ApiError:
     """Decode ``body`` using the field definitions in ``request``; an empty body gives an empty record (STR-API-008)."""
     record = Record()
     values, fault = parse_json_values(body)
@@ -363,7 +363,7 @@ def decode_request_body(body: bytes, request: Struct, profile: Profile) -> Recor
     return _invalid_json_error(fault, profile) if fault else record
 
 
-def _reject_or_drop_newer_fields(record: Record, profile: Profile) -> None:
+def _reject_or_drop_newer_fields(record: Record, profile: ReleaseBehaviour) -> None:
     """Treat fields that are newer than the emulated nats-server version as unknown fields.
 
     Raise ``FieldError`` if the emulated version rejects unknown fields. Otherwise remove the newer fields from
@@ -397,7 +397,7 @@ def decode_leniently(body: bytes, request: Struct) -> Record | str:
     return record
 
 
-def decode_optional_body(body: bytes, request: Struct, profile: Profile) -> Record | ApiError:
+def decode_optional_body(body: bytes, request: Struct, profile: ReleaseBehaviour) -> Record | ApiError:
     """Decode an optional request body, ignoring a body that does not start with ``{`` or ``[`` (STR-API-010)."""
     return decode_request_body(body if body.lstrip(_BLANKS)[:1] in (b"{", b"[") else b"", request, profile)
 
@@ -410,7 +410,7 @@ def is_empty_request(body: bytes) -> bool:
     return stripped[:1] == b"{" and stripped[-1:] == b"}" and not stripped[1:-1].strip(_BLANKS)
 
 
-def _invalid_json_error(reason: str, profile: Profile) -> ApiError:
+def _invalid_json_error(reason: str, profile: ReleaseBehaviour) -> ApiError:
     """Return the "invalid JSON" error, which omits the reason in nats-server 2.10 and earlier (ERR-GEN-008)."""
     if profile.invalid_json_reason:
         return INVALID_JSON.filled(reason)

@@ -37,7 +37,7 @@ from refjs.core.types.config import (
     StreamSource,
     SubjectTransform,
 )
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 
 _TRANSFORM: Final = Struct("server.SubjectTransformConfig", {"src": TEXT, "dest": TEXT})
 _EXTERNAL: Final = Struct("server.ExternalStream", {"api": TEXT, "deliver": TEXT})
@@ -115,7 +115,7 @@ class StreamConfigRequest:
     """Whether the request has the field ``storage``, which changes the order of the checks (STR-CRT-004)."""
 
 
-def decode_stream_config(body: bytes, profile: Profile) -> StreamConfigRequest | ApiError:
+def decode_stream_config(body: bytes, profile: ReleaseBehaviour) -> StreamConfigRequest | ApiError:
     """Decode the body of a STREAM.CREATE or STREAM.UPDATE request."""
     record = decode_request_body(body, STREAM_CONFIG, profile)
     if isinstance(record, ApiError):

@@ -16,7 +16,7 @@ from refjs.core.api_json.fields import (
 )
 from refjs.core.errors.table import BAD_REQUEST, ApiError
 from refjs.core.lazy_dataclass import dataclass
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 from refjs.core.types.units import Nanos, Seq
 
 PURGE: Final = Struct("server.JSApiStreamPurgeRequest", {"filter": TEXT, "seq": UINT64, "keep": UINT64})
@@ -93,7 +93,7 @@ class StreamPageRequest:
     subject: str = ""
 
 
-def decode_purge(body: bytes, profile: Profile) -> PurgeRequest | ApiError:
+def decode_purge(body: bytes, profile: ReleaseBehaviour) -> PurgeRequest | ApiError:
     """Decode a STREAM.PURGE request, in which ``seq`` and ``keep`` are mutually exclusive (STR-PRG-001)."""
     record = decode_optional_body(body, PURGE, profile)
     if isinstance(record, ApiError):
@@ -102,7 +102,7 @@ def decode_purge(body: bytes, profile: Profile) -> PurgeRequest | ApiError:
     return BAD_REQUEST if request.seq and request.keep else request
 
 
-def decode_message_get(body: bytes, profile: Profile) -> MessageGetRequest | ApiError:
+def decode_message_get(body: bytes, profile: ReleaseBehaviour) -> MessageGetRequest | ApiError:
     """Decode a STREAM.MSG.GET request (STR-MGET-002).
 
     Return a "bad request" error if the message selectors are missing or conflicting, or if the client requests a batch.
@@ -123,7 +123,7 @@ def decode_message_get(body: bytes, profile: Profile) -> MessageGetRequest | Api
     return BAD_REQUEST if batched or not _has_valid_selectors(request) else request
 
 
-def decode_message_delete(body: bytes, profile: Profile) -> MessageDeleteRequest | ApiError:
+def decode_message_delete(body: bytes, profile: ReleaseBehaviour) -> MessageDeleteRequest | ApiError:
     """Decode a STREAM.MSG.DELETE request, returning a "bad request" error for an empty body (STR-MDEL-003)."""
     if is_empty_request(body):
         return BAD_REQUEST
@@ -133,7 +133,7 @@ def decode_message_delete(body: bytes, profile: Profile) -> MessageDeleteRequest
     return MessageDeleteRequest(record.get_integer("seq"), record.get_bool("no_erase"))
 
 
-def decode_stream_info(body: bytes, profile: Profile) -> StreamInfoRequest | ApiError:
+def decode_stream_info(body: bytes, profile: ReleaseBehaviour) -> StreamInfoRequest | ApiError:
     """Decode the body of a STREAM.INFO request."""
     record = decode_optional_body(body, STREAM_INFO, profile)
     if isinstance(record, ApiError):
@@ -143,17 +143,17 @@ def decode_stream_info(body: bytes, profile: Profile) -> StreamInfoRequest | Api
     )
 
 
-def decode_stream_names(body: bytes, profile: Profile) -> StreamPageRequest | ApiError:
+def decode_stream_names(body: bytes, profile: ReleaseBehaviour) -> StreamPageRequest | ApiError:
     """Decode the body of a STREAM.NAMES request."""
     return _decode_page_request(body, STREAM_NAMES, profile)
 
 
-def decode_stream_list(body: bytes, profile: Profile) -> StreamPageRequest | ApiError:
+def decode_stream_list(body: bytes, profile: ReleaseBehaviour) -> StreamPageRequest | ApiError:
     """Decode the body of a STREAM.LIST request."""
     return _decode_page_request(body, STREAM_LIST, profile)
 
 
-def _decode_page_request(body: bytes, request: Struct, profile: Profile) -> StreamPageRequest | ApiError:
+def _decode_page_request(body: bytes, request: Struct, profile: ReleaseBehaviour) -> StreamPageRequest | ApiError:
     record = decode_optional_body(body, request, profile)
     if isinstance(record, ApiError):
         return record

@@ -45,7 +45,7 @@ from refjs.core.storage.log import Log
 from refjs.core.types.config import StorageKind, StreamConfig
 from refjs.core.types.log_line import Level, LogLine
 from refjs.core.types.plain import decode_stream_config
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import ConnId, Nanos, ServerId
 
@@ -156,11 +156,11 @@ class DetachedLogs(LocalLogs):
         return table.STREAM_UPDATE.filled(_FIXED) if isinstance(entry, ReassignStream) and entry.update else None
 
     def open_group(
-        self, assignment: AssignStream, config: StreamConfig, profile: Profile
+        self, assignment: AssignStream, config: StreamConfig, profile: ReleaseBehaviour
     ) -> tuple[Log[GroupEntry], Replica]:
         return self._opened.get(assignment.group) or super().open_group(assignment, config, profile)
 
-    def restore(self, assignment: AssignStream, snapshot: bytes, profile: Profile) -> Replica:
+    def restore(self, assignment: AssignStream, snapshot: bytes, profile: ReleaseBehaviour) -> Replica:
         return self.cluster.restore(assignment, snapshot, profile)
 
     def take_lines(self) -> list[LogLine]:

@@ -53,8 +53,8 @@ from refjs.core.types.config import (
     Retention,
     StreamConfig,
 )
-from refjs.core.types.profile import DEFAULT, Profile
 from refjs.core.types.records import NEVER
+from refjs.core.types.release_behaviour import DEFAULT, ReleaseBehaviour
 from refjs.core.types.time_text import format_duration
 from refjs.core.types.units import SECOND, Nanos
 
@@ -70,7 +70,7 @@ INACTIVE_THRESHOLD_DEFAULT_NS: Final[Nanos] = 5 * SECOND
 def with_defaults(
     config: ConsumerConfig,
     stream: StreamConfig,
-    profile: Profile,
+    profile: ReleaseBehaviour,
     *,
     pedantic: bool,
     known: ConsumerConfig | None = None,
@@ -110,7 +110,10 @@ def replica_count(config: ConsumerConfig, stream: StreamConfig) -> int:
 
 
 def check(
-    config: ConsumerConfig, stream: StreamConfig, profile: Profile = DEFAULT, over_quota: ApiError | None = None
+    config: ConsumerConfig,
+    stream: StreamConfig,
+    profile: ReleaseBehaviour = DEFAULT,
+    over_quota: ApiError | None = None,
 ) -> ApiError | None:
     """Return the first validation error in a consumer configuration, or None (CON-CFG-032).
 
@@ -150,7 +153,7 @@ def check_new(config: ConsumerConfig, stream: StreamConfig, others: list[list[st
 
 
 def check_work_queue_overlap(
-    config: ConsumerConfig, stream: StreamConfig, others: list[list[str]], profile: Profile = DEFAULT
+    config: ConsumerConfig, stream: StreamConfig, others: list[list[str]], profile: ReleaseBehaviour = DEFAULT
 ) -> ApiError | None:
     """Return an error if an updated consumer overlaps another consumer of a work queue (STR-RET-002).
 
@@ -295,7 +298,7 @@ def _fill_ack_defaults(config: ConsumerConfig, stream: StreamConfig) -> None:
         config.max_ack_pending = stream.consumer_limits.max_ack_pending or default
 
 
-def metadata_with_api_level(config: ConsumerConfig, profile: Profile) -> dict[str, str]:
+def metadata_with_api_level(config: ConsumerConfig, profile: ReleaseBehaviour) -> dict[str, str]:
     """Return the client's metadata plus the API level that the configuration requires (CON-CFG-026)."""
     if not profile.versioned_assets:
         return config.metadata

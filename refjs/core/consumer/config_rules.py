@@ -51,7 +51,7 @@ from refjs.core.subject.grammar import (
 from refjs.core.subject.interest import Interest
 from refjs.core.types.config import AckPolicy, ConsumerConfig, DeliverPolicy, PriorityPolicy, Retention, StreamConfig
 from refjs.core.types.digits import parse_u64
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 
 SHORTEST_HEARTBEAT_NS: Final[Nanos] = 100 * MILLISECOND
@@ -66,7 +66,7 @@ GROUP_SIZE_MAX: Final = 16
 _IN_GROUP: Final = ascii_letters + digits + "-_/="
 
 
-def check_ack_and_backoff(config: ConsumerConfig, profile: Profile) -> ApiError | None:
+def check_ack_and_backoff(config: ConsumerConfig, profile: ReleaseBehaviour) -> ApiError | None:
     """Validate ``ack_wait`` and ``backoff`` (CON-CFG-007, CON-CFG-009)."""
     if any(wait < 0 for wait in config.backoff):
         return CONSUMER_BACK_OFF_NEGATIVE
@@ -79,7 +79,7 @@ def check_ack_and_backoff(config: ConsumerConfig, profile: Profile) -> ApiError 
     return CONSUMER_MAX_DELIVER_BACKOFF if too_few else None
 
 
-def _check_flow_control_ack_policy(config: ConsumerConfig, profile: Profile) -> ApiError | None:
+def _check_flow_control_ack_policy(config: ConsumerConfig, profile: ReleaseBehaviour) -> ApiError | None:
     """Check the settings that the ack policy ``flow_control`` requires (CON-CFG-030)."""
     if not config.deliver_subject:
         return CONSUMER_ACK_FC_REQUIRES_PUSH

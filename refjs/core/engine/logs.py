@@ -24,7 +24,7 @@ from refjs.core.storage.headroom import HeadroomDisk, as_headroom_disk
 from refjs.core.types.config import StorageKind, StreamConfig
 from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.log_line import Level, LogLine
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 from refjs.core.types.units import Nanos
 
 if TYPE_CHECKING:
@@ -62,11 +62,11 @@ class Logs(ABC):
 
     @abstractmethod
     def open_group(
-        self, assignment: AssignStream, config: StreamConfig, profile: Profile
+        self, assignment: AssignStream, config: StreamConfig, profile: ReleaseBehaviour
     ) -> tuple[Log[GroupEntry], Replica]:
         """Open a stream's log, and return the log and the replica recovered from it."""
 
-    def restore(self, assignment: AssignStream, snapshot: bytes, profile: Profile) -> Replica:
+    def restore(self, assignment: AssignStream, snapshot: bytes, profile: ReleaseBehaviour) -> Replica:
         """Build a replica from a snapshot that the log returned from ``pop_pending_snapshot``."""
         from refjs.core.replica.replica import Replica
 
@@ -238,7 +238,7 @@ class LocalLogs(Logs):
             self._lines += repair.repair_log_if_damaged()
 
     def open_group(
-        self, assignment: AssignStream, config: StreamConfig, profile: Profile
+        self, assignment: AssignStream, config: StreamConfig, profile: ReleaseBehaviour
     ) -> tuple[Log[GroupEntry], Replica]:
         from refjs.core.replica.replica import Replica
         from refjs.core.replica.stream_files import StreamFiles

@@ -10,7 +10,7 @@ from refjs.core.engine.server_quota import JetStreamBounds
 from refjs.core.engine.turn import TurnLimits
 from refjs.core.lazy_dataclass import dataclass
 from refjs.core.types.internal_sizes import Sizes
-from refjs.core.types.profile import UNIMITATED, Profile
+from refjs.core.types.release_behaviour import UNIMITATED, ReleaseBehaviour
 from refjs.core.types.units import MINUTE, SECOND, Nanos
 
 
@@ -60,7 +60,7 @@ class BrokerOptions:
     """Pairs of an account and the domain to which the account's JetStream requests are sent (CFG-TOP-008)."""
     new_reply_subjects: bool = False
     """Whether ack and flow control reply subjects include the domain and the account (CON-DLV-002)."""
-    profile: Profile = field(default_factory=lambda: UNIMITATED)
+    profile: ReleaseBehaviour = field(default_factory=lambda: UNIMITATED)
     max_payload: int = 1 << 20
     max_control_line: int = 4096
     max_connections: int = 65_536

@@ -16,7 +16,7 @@ from refjs.core.storage.segment_usage import EVERYTHING, NOTHING
 from refjs.core.storage.segments import Segments
 from refjs.core.stream.message_index import VERSION, MessageIndex
 from refjs.core.stream.snapshot import read_stream_head
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 
 _USAGE_FIELDS: Final = 7
 """The maximum number of integers that describe a segment."""
@@ -50,7 +50,7 @@ def convert_usage_counts(reader: Reader) -> bytes:
     return writer.to_bytes() + reader.read_remaining()
 
 
-def convert_replica_checkpoint(data: bytes, profile: Profile, body_store: BodyStore) -> bytes:
+def convert_replica_checkpoint(data: bytes, profile: ReleaseBehaviour, body_store: BodyStore) -> bytes:
     """Return a replica's checkpoint with a current index. This reads each index page, and writes nothing."""
     reader, writer = Reader(data), Writer()
     version = reader.u64()
@@ -72,7 +72,7 @@ def convert_replica_checkpoint(data: bytes, profile: Profile, body_store: BodySt
     return writer.to_bytes() + reader.read_remaining()
 
 
-def _skip_to_page_table(reader: Reader, profile: Profile) -> None:
+def _skip_to_page_table(reader: Reader, profile: ReleaseBehaviour) -> None:
     reader.u64()  # the revision
     reader.read_bool()  # whether a restore is in progress
     read_stream_head(reader, profile, None)

@@ -8,7 +8,7 @@ from refjs.core.storage.codec import CorruptData, Reader
 from refjs.core.stream.lost_totals import UNKNOWN_SUBJECT
 from refjs.core.stream.snapshot import read_truncated_stream
 from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 from refjs.core.types.units import Seq
 
 _RANGES_MAX: Final = 50
@@ -45,7 +45,7 @@ def format_ranges(seqs: list[Seq]) -> str:
 
 
 def rebuild_from_truncated_snapshot(
-    data: bytes, entries: list[bytes], profile: Profile, sizes: Sizes = DEFAULT_SIZES
+    data: bytes, entries: list[bytes], profile: ReleaseBehaviour, sizes: Sizes = DEFAULT_SIZES
 ) -> tuple[Replica, str]:
     """Rebuild a replica from the truncated snapshot ``data`` and the log ``entries`` that follow the snapshot.
 

@@ -39,8 +39,8 @@ from refjs.core.types.config import StorageKind
 from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.log_line import Level, LogLine
 from refjs.core.types.plain import decode_stream_config, encode_config
-from refjs.core.types.profile import DEFAULT
 from refjs.core.types.quoting import go_quote
+from refjs.core.types.release_behaviour import DEFAULT
 
 _STREAMS: Final = "streams/"
 _DAMAGED: Final = f"{STANDALONE_META}damaged."

@@ -85,7 +85,7 @@ from refjs.core.types.config import Retention, StreamConfig
 from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.plain import decode_stream_config
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 from refjs.core.types.rule_set import RULES_7, RULES_8, RULES_11, RULES_12
 from refjs.core.types.steps import Steps, call_between_steps, finish, sort_in_steps, split_into_chunks
 from refjs.core.types.units import Nanos, Seq, Subject
@@ -110,7 +110,7 @@ class Replica:
         self,
         config: StreamConfig,
         created: Nanos,
-        profile: Profile,
+        profile: ReleaseBehaviour,
         body_store: BodyStore | None = None,
         sizes: Sizes = DEFAULT_SIZES,
     ) -> None:
@@ -674,7 +674,7 @@ class Replica:
 
     @classmethod
     def restore(
-        cls, data: bytes, profile: Profile, body_store: BodyStore | None = None, sizes: Sizes = DEFAULT_SIZES
+        cls, data: bytes, profile: ReleaseBehaviour, body_store: BodyStore | None = None, sizes: Sizes = DEFAULT_SIZES
     ) -> Replica:
         """Build a replica from the snapshot ``data``, and keep its messages in ``body_store``."""
         reader = Reader(data)
@@ -718,7 +718,7 @@ class Replica:
         return before.to_bytes() + head, after.take_bytes()
 
     @classmethod
-    def from_index_checkpoint(cls, data: bytes, profile: Profile, body_store: BodyStore) -> Replica:
+    def from_index_checkpoint(cls, data: bytes, profile: ReleaseBehaviour, body_store: BodyStore) -> Replica:
         """Build a replica from the output of ``index``. Raise ``CorruptData`` if the index version is unknown."""
         reader = Reader(data)
         version = reader.u64()

@@ -25,7 +25,7 @@ from refjs.core.storage.store_format import (
     is_old_metadata_log,
     write_format_marker,
 )
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 
 _META: Final = "meta"
 
@@ -78,7 +78,7 @@ def read_old_usage_counts(reader: Reader) -> Reader:
     return Reader(convert_usage_counts(reader))
 
 
-def read_old_replica_checkpoint(data: bytes, profile: Profile, body_store: BodyStore) -> bytes:
+def read_old_replica_checkpoint(data: bytes, profile: ReleaseBehaviour, body_store: BodyStore) -> bytes:
     """Translate the output of ``Replica.index`` in an earlier format."""
     from refjs.core.migration.checkpoints import convert_replica_checkpoint
 

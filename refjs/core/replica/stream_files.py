@@ -15,7 +15,7 @@ from refjs.core.storage.cipher import Keyring, WrongKey
 from refjs.core.storage.disk import Disk, Unreadable
 from refjs.core.types.config import StreamConfig
 from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 
 UNFINISHED: Final = "unfinished"
 KEPT: Final = "kept"
@@ -47,7 +47,9 @@ class StreamFiles:
         self._sizes = sizes
         self._called = assignment.log_label
 
-    def open(self, config: StreamConfig, profile: Profile, encrypted: Callable[[], Container[str]]) -> StreamLog:
+    def open(
+        self, config: StreamConfig, profile: ReleaseBehaviour, encrypted: Callable[[], Container[str]]
+    ) -> StreamLog:
         """Open the stream's log, or create it if it does not exist.
 
         ``encrypted`` is a function that returns the group names of all streams with encrypted files. Raise ``WrongKey``
@@ -99,7 +101,7 @@ class StreamFiles:
         cipher = self._keys.cipher(key, self._assignment.group)
         return StreamLog(self._disk, self._directory_for_key(key), self._called, cipher, self._sizes)
 
-    def _copy_from_old_key(self, key: str, config: StreamConfig, profile: Profile) -> StreamLog:
+    def _copy_from_old_key(self, key: str, config: StreamConfig, profile: ReleaseBehaviour) -> StreamLog:
         """Copy the stream from the directory of a previous key, or from its unencrypted directory."""
         former = self._open_log(key)
         former.open(config, self._assignment.timestamp, profile, self._latest)
@@ -110,7 +112,7 @@ class StreamFiles:
         self._remove_old_directories()
         return log
 
-    def _create_empty_log(self, config: StreamConfig, profile: Profile) -> StreamLog:
+    def _create_empty_log(self, config: StreamConfig, profile: ReleaseBehaviour) -> StreamLog:
         """Create an empty log under the current key, after removing any files left by an interrupted copy."""
         key = self._keys.current
         self._remove_directory(key)

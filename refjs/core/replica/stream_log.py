@@ -49,7 +49,7 @@ from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.types.log_line import Level, LogLine
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.plain import decode_consumer_config
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 from refjs.core.types.rule_set import LATEST_RULES
 from refjs.core.types.steps import WHOLE_TURN, Steps, finish
 from refjs.core.types.units import Nanos, Seq
@@ -173,7 +173,9 @@ class StreamLog(Log[GroupEntry]):
 
     # -- opening ------------------------------------------------------------------------------------------------
 
-    def open(self, config: StreamConfig, created: Nanos, profile: Profile, latest: AssignStream | None = None) -> None:
+    def open(
+        self, config: StreamConfig, created: Nanos, profile: ReleaseBehaviour, latest: AssignStream | None = None
+    ) -> None:
         """Recover or create ``replica``. Raise ``WrongKey`` if the stream was written with a different key.
 
         ``latest`` is the stream's assignment after its last update. It is used only if the log is damaged.

@@ -39,7 +39,7 @@ from refjs.core.types.config import (
     Retention,
     StreamConfig,
 )
-from refjs.core.types.profile import DEFAULT, Profile
+from refjs.core.types.release_behaviour import DEFAULT, ReleaseBehaviour
 from refjs.core.types.units import MILLISECOND, MINUTE, Nanos, Subject
 
 NAME_SIZE_MAX: Final = 255
@@ -79,7 +79,7 @@ def check_allowed_on_create(config: StreamConfig) -> ApiError | None:
 
 
 def with_defaults(
-    config: StreamConfig, profile: Profile, *, pedantic: bool, others: Mapping[str, StreamConfig] = NO_OTHERS
+    config: StreamConfig, profile: ReleaseBehaviour, *, pedantic: bool, others: Mapping[str, StreamConfig] = NO_OTHERS
 ) -> StreamConfig | ApiError:
     """Return ``config`` with its defaults filled in, or an error if the configuration is invalid (STR-CFG-041).
 
@@ -110,7 +110,7 @@ def with_defaults(
     return refused or filled
 
 
-def with_restored_metadata(filled: StreamConfig, supplied: dict[str, str], profile: Profile) -> StreamConfig:
+def with_restored_metadata(filled: StreamConfig, supplied: dict[str, str], profile: ReleaseBehaviour) -> StreamConfig:
     """Return ``filled`` with the metadata of a restore request, which the server stores unchanged (STR-CFG-037).
 
     The exception is a required API level that this release lacks, because that level would take the stream offline.
@@ -142,7 +142,7 @@ def _check_transform_and_republish(config: StreamConfig, *, pedantic: bool) -> A
     return refused
 
 
-def with_update(old: StreamConfig, new: StreamConfig, profile: Profile = DEFAULT) -> StreamConfig | ApiError:
+def with_update(old: StreamConfig, new: StreamConfig, profile: ReleaseBehaviour = DEFAULT) -> StreamConfig | ApiError:
     """Return the configuration after an update from ``old`` to ``new``, or an error for a forbidden change.
 
     The defaults of ``new`` must already be filled in (STR-UPD-003).
@@ -214,7 +214,7 @@ def _check_pedantic_limits(config: StreamConfig) -> ApiError | None:
     return None
 
 
-def _copy_with_basic_defaults(config: StreamConfig, profile: Profile) -> StreamConfig:
+def _copy_with_basic_defaults(config: StreamConfig, profile: ReleaseBehaviour) -> StreamConfig:
     """Return a copy of ``config`` with the defaults that need no validation filled in."""
     ours = SERVER_METADATA if profile.versioned_assets else ()
     metadata = {key: value for key, value in config.metadata.items() if key not in ours}
@@ -250,7 +250,7 @@ def _check_max_age(config: StreamConfig) -> ApiError | None:
     return None
 
 
-def _fill_duplicate_window(config: StreamConfig, profile: Profile, *, pedantic: bool) -> ApiError | None:
+def _fill_duplicate_window(config: StreamConfig, profile: ReleaseBehaviour, *, pedantic: bool) -> ApiError | None:
     """Set the default duplicate window if ``config`` has none, and validate the window (STR-CFG-018)."""
     if (
         config.duplicate_window == 0

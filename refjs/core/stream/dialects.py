@@ -7,7 +7,7 @@ headers therefore names its *dialect*, and every replica applies it by that dial
 from typing import Final
 
 from refjs.core.types.config import StreamConfig
-from refjs.core.types.profile import DEFAULT, Profile, profile
+from refjs.core.types.release_behaviour import DEFAULT, ReleaseBehaviour, profile
 
 DIALECTS: Final = (*[profile(each) for each in ("2.10.25", "2.11.0", "2.12.0", "2.14.0")], DEFAULT)
 """A log entry stores the position in this tuple, so a new dialect goes at the end and needs a new rule set."""
@@ -15,14 +15,14 @@ UNNAMED: Final = -1
 _LEVEL: Final = "_nats.req.level"
 
 
-def find_dialect(release: Profile) -> int:
+def find_dialect(release: ReleaseBehaviour) -> int:
     """Return the dialect of a release. Each dialect adds one of these features."""
     return (
         release.per_message_ttl + release.counters + release.rollup_passes_discard_new + release.refuses_stream_source
     )
 
 
-def choose_entry_profile(dialect: int, running: Profile, config: StreamConfig) -> Profile:
+def choose_entry_profile(dialect: int, running: ReleaseBehaviour, config: StreamConfig) -> ReleaseBehaviour:
     """Return the profile by which a server that imitates ``running`` applies a publish of ``dialect``.
 
     An entry of 0.6.0 names none. It was written by ``running``, unless that release could not have made the stream.

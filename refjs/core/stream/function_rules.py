@@ -26,7 +26,7 @@ from refjs.core.types.config import (
     StreamConfig,
     SubjectTransform,
 )
-from refjs.core.types.profile import ADDITIONS, Profile
+from refjs.core.types.release_behaviour import ADDITIONS, ReleaseBehaviour
 from refjs.core.types.units import SECOND
 
 _EVERYTHING: Final = ">"
@@ -46,7 +46,7 @@ def _is_set(config: StreamConfig, name: str) -> bool:
     return value != default
 
 
-def check_feature_settings(config: StreamConfig, profile: Profile, *, pedantic: bool) -> ApiError | None:
+def check_feature_settings(config: StreamConfig, profile: ReleaseBehaviour, *, pedantic: bool) -> ApiError | None:
     """Check delete markers, schedules and the persist mode, in that order (STR-CFG-030, STR-CFG-034, STR-CFG-035)."""
     return (
         _normalize_delete_markers(config, profile, pedantic=pedantic)
@@ -74,7 +74,7 @@ def check_counter_options(config: StreamConfig) -> ApiError | None:
     return None
 
 
-def _normalize_delete_markers(config: StreamConfig, profile: Profile, *, pedantic: bool) -> ApiError | None:
+def _normalize_delete_markers(config: StreamConfig, profile: ReleaseBehaviour, *, pedantic: bool) -> ApiError | None:
     """Validate the delete marker TTL, and enable the TTLs and rollups that delete markers need (STR-CFG-030)."""
     ttl = config.subject_delete_marker_ttl
     if ttl < 0:

@@ -22,7 +22,7 @@ from refjs.core.types.config import (
     StreamSource,
     SubjectTransform,
 )
-from refjs.core.types.profile import DEFAULT, Profile
+from refjs.core.types.release_behaviour import DEFAULT, ReleaseBehaviour
 
 Others = Mapping[str, StreamConfig]
 
@@ -92,7 +92,7 @@ def _check_and_inherit_direct(config: StreamConfig, origin: StreamConfig, *, ped
     return None
 
 
-def check_sources(config: StreamConfig, others: Others, profile: Profile = DEFAULT) -> ApiError | None:
+def check_sources(config: StreamConfig, others: Others, profile: ReleaseBehaviour = DEFAULT) -> ApiError | None:
     """Return an error if any source in ``config`` is invalid, or None."""
     if config.sources and config.allow_msg_schedules:
         return table.SOURCE_WITH_MSG_SCHEDULES
@@ -115,7 +115,7 @@ def _first_error(errors: Iterable[ApiError | None]) -> ApiError | None:
     return next((error for error in errors if error is not None), None)
 
 
-def _check_source(source: StreamSource, profile: Profile) -> ApiError | None:
+def _check_source(source: StreamSource, profile: ReleaseBehaviour) -> ApiError | None:
     if _is_invalid_name(source.name):
         return table.SOURCE_INVALID_STREAM_NAME
     if source.filter_subject and source.subject_transforms:

@@ -11,7 +11,7 @@ from refjs.core.types.digits import U64_MAX
 from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.types.message import LostMessage, StoredMessage
 from refjs.core.types.plain import decode_stream_config, encode_config
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 from refjs.core.types.steps import Steps, finish
 from refjs.core.types.units import Nanos, Seq, Subject
 from refjs.core.wire.headers import get
@@ -54,7 +54,7 @@ def read_message(reader: Reader) -> StoredMessage:
 
 
 def read_stream(
-    reader: Reader, profile: Profile, body_store: BodyStore | None = None, sizes: Sizes = DEFAULT_SIZES
+    reader: Reader, profile: ReleaseBehaviour, body_store: BodyStore | None = None, sizes: Sizes = DEFAULT_SIZES
 ) -> Stream:
     """Decode a stream that ``write_stream`` encoded, and keep its messages in ``body_store``."""
     stream = read_stream_head(reader, profile, body_store, sizes)
@@ -73,7 +73,7 @@ def read_stream(
     return stream
 
 
-def read_truncated_stream(reader: Reader, profile: Profile, sizes: Sizes) -> tuple[Stream, Seq]:
+def read_truncated_stream(reader: Reader, profile: ReleaseBehaviour, sizes: Sizes) -> tuple[Stream, Seq]:
     """Decode as much as possible of a truncated ``write_stream`` encoding.
 
     Return the partially decoded stream and the sequence of the first message that was lost. Raise ``CorruptData`` if
@@ -103,7 +103,7 @@ def encode_checkpoint_head_tail(stream: Stream) -> Steps[tuple[bytes, bytes]]:
     return before.to_bytes(), after.take_bytes()
 
 
-def read_stream_checkpoint(reader: Reader, profile: Profile, body_store: BodyStore) -> Stream:
+def read_stream_checkpoint(reader: Reader, profile: ReleaseBehaviour, body_store: BodyStore) -> Stream:
     """Decode a stream from the parts of ``encode_checkpoint_head_tail``, with its encoded index between them."""
     stream = read_stream_head(reader, profile, body_store)
     paging.read_index(stream.store, reader, derives=stream.can_read_or_rewrite_bodies())
@@ -162,7 +162,7 @@ def _write_snapshot_header(writer: Writer, stream: Stream) -> None:
 
 
 def read_stream_head(
-    reader: Reader, profile: Profile, body_store: BodyStore | None, sizes: Sizes = DEFAULT_SIZES
+    reader: Reader, profile: ReleaseBehaviour, body_store: BodyStore | None, sizes: Sizes = DEFAULT_SIZES
 ) -> Stream:
     """Decode a stream's state, except for its message store."""
     config = decode_stream_config(reader.blob())

@@ -54,8 +54,8 @@ from refjs.core.types.config import Discard, StorageKind, StreamConfig
 from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.plain import decode_stream_config
-from refjs.core.types.profile import Profile
 from refjs.core.types.records import NEVER, StreamState
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 from refjs.core.types.rule_set import RULES_6, RULES_9, RULES_10, RULES_11, RULES_12
 from refjs.core.types.steps import Steps, finish, split_into_chunks
 from refjs.core.types.units import SECOND, Nanos, Seq, Subject
@@ -76,7 +76,7 @@ class Stream:
         self,
         config: StreamConfig,
         created: Nanos,
-        profile: Profile,
+        profile: ReleaseBehaviour,
         body_store: BodyStore | None = None,
         sizes: Sizes = DEFAULT_SIZES,
     ) -> None:
@@ -108,7 +108,7 @@ class Stream:
 
     # -- publishing ---------------------------------------------------------------------------------------------
 
-    def profile_for(self, entry: Publish) -> Profile:
+    def profile_for(self, entry: Publish) -> ReleaseBehaviour:
         """Return the release by whose rules ``entry`` was written. Nothing else may read ``profile`` for an entry."""
         return choose_entry_profile(entry.dialect, self.profile, self.config)
 

@@ -54,7 +54,7 @@ def main(arguments: list[str], testing: Callable[[ServerOptions, Values], int]) 
             sys.stdout.write(usage())
             return CLEAN
         case ShowVersion():
-            from refjs.core.types.profile import DEFAULT
+            from refjs.core.types.release_behaviour import DEFAULT
 
             sys.stdout.write(f"nats-server: v{DEFAULT.release}\n")
             return CLEAN

@@ -24,8 +24,8 @@ from refjs.core.account.config import (
     SecurityConfig,
     UserConfig,
 )
-from refjs.core.types.profile import DEFAULT
 from refjs.core.types.quoting import go_quote
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.time_text import format_duration
 from refjs.core.types.units import SECOND, Nanos
 from refjs.server.settings.accounts import accounts

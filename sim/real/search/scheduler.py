@@ -6,7 +6,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final, NamedTuple, final
 
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 from refjs.core.types.rng import Rng
 from refjs.search.loop import Loop, Task
 from refjs.search.workers import Workers
@@ -35,7 +35,7 @@ class Search:
         workers: Workers[Play, Trial],
         installation: Installation,
         control: Installation | None,
-        profile: Profile,
+        profile: ReleaseBehaviour,
         seed: int,
     ) -> None:
         """Start a search whose plans use only the features of ``profile``."""

@@ -14,7 +14,7 @@ from refjs.conform.clusters.servers import Cores, Servers
 from refjs.conform.clusters.views import UNAVAILABLE, Probe, group_member_names
 from refjs.conform.language.differences import FieldDifference, diff_message_parts, exact_pattern
 from refjs.conform.language.matching import Json, get_nested_field
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from tests.conform.cluster_comparison.overview import Overview
 from tests.conform.cluster_comparison.viewer import Viewer, probes_for_cluster
@@ -69,7 +69,7 @@ class _Turn(NamedTuple):
 class _Reference:
     """The cores that provide the expected views."""
 
-    def __init__(self, layout: Layout, profile: Profile) -> None:
+    def __init__(self, layout: Layout, profile: ReleaseBehaviour) -> None:
         self.cores = Cores(layout, profile)
         self.cores.cluster.run(_SETTLE)
         self.operator = Operator(self.cores)
@@ -101,7 +101,9 @@ def _perform_action(operator: Operator, action: Action, server: str) -> Json:
 class Comparison:
     """One trace in progress."""
 
-    def __init__(self, target: Servers, profile: Profile, *, strict: bool = False, patience: Nanos = PATIENCE) -> None:
+    def __init__(
+        self, target: Servers, profile: ReleaseBehaviour, *, strict: bool = False, patience: Nanos = PATIENCE
+    ) -> None:
         self._target = Operator(target)
         self._profile = profile
         self._strict = strict

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from refjs.core.account.config import Permissions, ResponseRule, SubjectRule
 from refjs.core.account.permissions import CompiledPermissions
 from refjs.core.subject.grammar import is_subset, matches
-from refjs.core.types.profile import profile
+from refjs.core.types.release_behaviour import profile
 from tests.core.subject.subjects import literals, patterns, wild_literals
 
 entries = st.lists(

@@ -14,7 +14,7 @@ from refjs.core.api_json.stream_requests import (
 )
 from refjs.core.errors.table import INVALID_JSON, ApiError
 from refjs.core.types.config import DeliverPolicy, Discard, Placement
-from refjs.core.types.profile import DEFAULT, profile
+from refjs.core.types.release_behaviour import DEFAULT, profile
 from refjs.core.types.units import SECOND
 
 

@@ -10,7 +10,7 @@ from refjs.core.account.config import AccountConfig, CalloutConfig, SecurityConf
 from refjs.core.account.external_services import ExternalServices
 from refjs.core.broker.monitoring.user_info import user_info_json
 from refjs.core.engine.options import BrokerOptions
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.units import SECOND
 from refjs.server.identity import ServerKeys
 from refjs.server.machine.crypto import LibraryCrypto

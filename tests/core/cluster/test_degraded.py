@@ -13,7 +13,7 @@ from refjs.conform.traces.setup import Account, Limits, Setup
 from refjs.core.cluster.routes.events import Retiring
 from refjs.core.cluster.routes.messages import GroupMembersFinal
 from refjs.core.raft.config import RaftRules
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.units import MILLISECOND, SECOND
 from tests.support.cluster_net import ClusterNet, cluster
 

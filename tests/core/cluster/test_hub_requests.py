@@ -16,7 +16,7 @@ from refjs.core.account.config import (
 )
 from refjs.core.cluster.routes.events import PeerFound
 from refjs.core.types.capability import REQUIRED_CAPABILITIES
-from refjs.core.types.profile import profile
+from refjs.core.types.release_behaviour import profile
 from refjs.core.types.units import MILLISECOND, ServerId
 from tests.support.cluster_net import ClusterNet
 from tests.support.scripted_links import ScriptedLink, hub_of

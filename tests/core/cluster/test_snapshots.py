@@ -11,7 +11,7 @@ from refjs.core.storage.memory import MemoryDisk
 from refjs.core.stream import paging
 from refjs.core.stream.entries import DeleteMessage, Publish
 from refjs.core.types.config import StorageKind, StreamConfig
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.steps import finish
 from refjs.core.types.units import MILLISECOND, SECOND
 from tests.support.cluster_net import Client, ClusterNet, cluster

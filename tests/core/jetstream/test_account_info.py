@@ -6,7 +6,7 @@ import pytest
 
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.storage.memory import MemoryDisk
-from refjs.core.types.profile import profile
+from refjs.core.types.release_behaviour import profile
 from refjs.core.types.units import SECOND
 from refjs.core.wire import client as wire
 from refjs.testing.virtual import VirtualServer

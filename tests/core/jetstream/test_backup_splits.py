@@ -16,7 +16,7 @@ from refjs.core.storage.s2 import NO_COMPRESSION
 from refjs.core.stream.entries import DeleteMessage, Publish
 from refjs.core.types.config import AckPolicy, ConsumerConfig, StreamConfig
 from refjs.core.types.plain import encode_config
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.units import SECOND
 
 CONFIG: Final = StreamConfig(name="S", subjects=[">"], duplicate_window=SECOND)

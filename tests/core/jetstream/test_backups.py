@@ -12,7 +12,7 @@ from refjs.core.storage.memory import MemoryDisk
 from refjs.core.types.config import StreamConfig
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.plain import encode_config
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.core.wire import client as wire
 from refjs.core.wire import headers

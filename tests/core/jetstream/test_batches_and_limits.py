@@ -8,7 +8,7 @@ import pytest
 
 from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
 from refjs.core.engine.options import BrokerOptions
-from refjs.core.types.profile import DEFAULT, profile
+from refjs.core.types.release_behaviour import DEFAULT, profile
 from refjs.core.wire import client as wire
 from refjs.core.wire import headers
 from refjs.testing.virtual import VirtualClient, VirtualServer

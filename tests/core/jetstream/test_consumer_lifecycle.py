@@ -8,7 +8,7 @@ import pytest
 
 from refjs.core.engine.events import DeadlineReached, Stopping
 from refjs.core.engine.options import BrokerOptions
-from refjs.core.types.profile import profile
+from refjs.core.types.release_behaviour import profile
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.core.wire import client as wire
 from refjs.testing.virtual import VirtualClient, VirtualServer

@@ -8,7 +8,7 @@ from refjs.core.stream.copied import MIRROR, Copied, Unexpected
 from refjs.core.stream.entries import Publish
 from refjs.core.stream.origins import source_key, with_source_header
 from refjs.core.types.config import StreamConfig, StreamSource, SubjectTransform
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 
 SOURCES = [
     StreamSource("O"),

@@ -7,7 +7,7 @@ import pytest
 from refjs.core.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
 from refjs.core.engine.options import BrokerOptions
 from refjs.core.engine.server_quota import BatchLimits, JetStreamBounds
-from refjs.core.types.profile import profile
+from refjs.core.types.release_behaviour import profile
 from refjs.core.wire import client as wire
 from refjs.core.wire.client import ClientParser, MsgReceived
 from refjs.reference import SECOND, ApiError, PubAck, StreamConfig

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from refjs.core.engine.options import BrokerOptions
-from refjs.core.types.profile import profile
+from refjs.core.types.release_behaviour import profile
 from refjs.core.types.units import SECOND
 from refjs.core.wire import client as wire
 from refjs.testing.virtual import VirtualClient, VirtualServer

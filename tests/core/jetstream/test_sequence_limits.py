@@ -9,7 +9,7 @@ from refjs.core.jetstream.consumers.reply_subjects import parse_ack_subject
 from refjs.core.storage import archive, s2
 from refjs.core.stream.sequence_limits import COPIED_TOO_FAR, LAST_COPIED, LAST_START
 from refjs.core.types.config import StreamConfig
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.units import SECOND
 from tests.core.jetstream.asker import Asker
 from tests.core.jetstream.scripted_origin import Origin

@@ -21,7 +21,7 @@ from refjs.core.stream import message_index
 from refjs.core.stream.page_encoding import decode_page
 from refjs.core.types.config import StreamConfig
 from refjs.core.types.internal_sizes import Sizes
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.units import MINUTE, SECOND
 from refjs.core.wire import client as wire
 from refjs.testing.virtual import EPOCH, VirtualClient, VirtualServer

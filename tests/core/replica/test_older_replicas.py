@@ -32,7 +32,7 @@ from refjs.core.stream.entries import (
 )
 from refjs.core.types.config import StreamConfig
 from refjs.core.types.plain import decode_stream_config, encode_config
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.units import SECOND
 from tests.core.replica.entry_strategies import CODEC, Send, entries, names, seqs, stream_configs
 from tests.support.released_refjs import check_out

@@ -23,7 +23,7 @@ from refjs.core.stream.entries import DeleteMessage, Publish, Purge
 from refjs.core.types.config import AckPolicy, ConsumerConfig, DeliverPolicy, Retention, StreamConfig
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.plain import encode_config
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.units import SECOND, Nanos, Seq
 
 T0 = 1_000 * SECOND

@@ -13,7 +13,7 @@ from refjs.core.replica.entries import (
 from refjs.core.replica.replica import Replica
 from refjs.core.storage.codec import CorruptData
 from refjs.core.types.config import StreamConfig
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from tests.core.replica.entry_strategies import CODEC, Send, entries, stream_configs
 
 

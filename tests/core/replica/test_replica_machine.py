@@ -31,7 +31,7 @@ from refjs.core.stream.copied import Unexpected
 from refjs.core.stream.entries import Configure, DeleteMessage, Expire, Purge, Skipped
 from refjs.core.types.config import AckPolicy, ConsumerConfig, DeliverPolicy
 from refjs.core.types.plain import encode_config
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.models.reference_bridge import Reply, to_core_config, to_publish_entry, to_reference_reply
 from refjs.reference import retention

@@ -20,7 +20,7 @@ from refjs.core.types.config import AckPolicy, ConsumerConfig, StreamConfig
 from refjs.core.types.log_line import Level
 from refjs.core.types.message import LostMessage
 from refjs.core.types.plain import encode_config
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.steps import finish
 from refjs.core.wire import client as wire
 from refjs.core.wire.parser import Parser

@@ -8,7 +8,7 @@ from refjs.core.stream.entries import (
 from refjs.core.stream.stream import Stream
 from refjs.core.types.config import StorageKind, StreamConfig
 from refjs.core.types.plain import encode_config
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.steps import finish
 from refjs.core.types.units import SECOND, Nanos
 from refjs.core.wire import headers

@@ -10,7 +10,7 @@ import pytest
 from refjs.core import stream
 from refjs.core.storage.memory import MemoryDisk
 from refjs.core.stream.dialects import DIALECTS, find_dialect
-from refjs.core.types.profile import RELEASES, profile
+from refjs.core.types.release_behaviour import RELEASES, profile
 from refjs.core.types.rule_set import RULES_11
 from refjs.core.wire import client as wire
 from refjs.core.wire import headers

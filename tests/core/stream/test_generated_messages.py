@@ -6,7 +6,7 @@ from refjs.core.stream.entries import Expire, Fire, Publish, Refused, Removed, S
 from refjs.core.stream.schedules import ONCE
 from refjs.core.stream.stream import Stream
 from refjs.core.types.config import StreamConfig
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.steps import finish
 from refjs.core.types.units import SECOND
 from refjs.core.wire.headers import build, get

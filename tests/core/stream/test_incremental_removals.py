@@ -27,7 +27,7 @@ from refjs.core.stream.stream import Stream
 from refjs.core.subject.grammar import matches
 from refjs.core.types.config import StorageKind, StreamConfig
 from refjs.core.types.plain import encode_config
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.steps import finish
 from refjs.core.wire.headers import build
 from tests.support.stream_copies import copy_stream

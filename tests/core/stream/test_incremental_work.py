@@ -19,7 +19,7 @@ from refjs.core.stream.store import MessageStore, SubjectChain
 from refjs.core.subject.index import SubjectTree
 from refjs.core.types.config import StorageKind, StreamConfig
 from refjs.core.types.internal_sizes import DEFAULT_SIZES
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.steps import finish, sort_in_steps
 from refjs.core.types.units import MILLISECOND
 from refjs.core.wire import client as wire

@@ -7,7 +7,7 @@ from refjs.core.errors.table import ApiError
 from refjs.core.stream.entries import Duplicate, Outcome, Publish, Refused, Stored
 from refjs.core.stream.stream import HEADERS_MAX, Stream
 from refjs.core.types.config import StreamConfig
-from refjs.core.types.profile import profile
+from refjs.core.types.release_behaviour import profile
 from refjs.core.types.units import SECOND
 from refjs.core.wire import headers
 from tests.core.stream.small_streams import T0, publish, stream_of

@@ -11,7 +11,7 @@ from refjs.core.stream.store import MessageStore
 from refjs.core.stream.stream import Stream
 from refjs.core.types.config import StorageKind, StreamConfig
 from refjs.core.types.internal_sizes import DEFAULT_SIZES
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.steps import finish
 from tests.support.stream_copies import copy_stream
 

@@ -9,7 +9,7 @@ from refjs.conform.traces.replication import remove_replicas
 from refjs.conform.traces.run import PREFIX, LocalServer
 from refjs.conform.traces.trace import Trace, has_restarts
 from refjs.core.engine.turn import TurnLimits
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 
 
 def _play_trace(trace: Trace, limits: TurnLimits) -> Observations:

@@ -21,7 +21,7 @@ from refjs.core.stream.search import count_matching, find_next_message, last_mat
 from refjs.core.stream.snapshot import read_stream, write_stream
 from refjs.core.stream.stream import Stream
 from refjs.core.types.plain import encode_config
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.steps import finish
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.models.reference_bridge import (

@@ -2,7 +2,7 @@
 
 import pytest
 
-from refjs.core.types.profile import DEFAULT, RELEASES, profile
+from refjs.core.types.release_behaviour import DEFAULT, RELEASES, profile
 
 
 @pytest.mark.parametrize("release", RELEASES)

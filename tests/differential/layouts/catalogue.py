@@ -11,7 +11,7 @@ from typing import Final
 
 import pytest
 
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 
 
 class Auth(StrEnum):

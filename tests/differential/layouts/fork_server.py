@@ -13,7 +13,7 @@ import signal
 import sys
 import traceback
 
-from refjs.core.types import profile
+from refjs.core.types import release_behaviour
 
 
 def _preload() -> None:
@@ -49,7 +49,7 @@ def main() -> None:
     """Fork servers until standard input is closed, and then kill those that still run."""
     os.setpgid(0, 0)
     # This must precede the server's imports.
-    vars(profile)["DEFAULT"] = vars(profile)["UNIMITATED"] = profile.profile(sys.argv[1])
+    vars(release_behaviour)["DEFAULT"] = vars(release_behaviour)["UNIMITATED"] = release_behaviour.profile(sys.argv[1])
     _preload()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # The kernel reaps the servers.
     for line in sys.stdin:

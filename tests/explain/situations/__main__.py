@@ -11,7 +11,7 @@ from pathlib import Path
 
 import nats
 
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from tests.explain.situations.deployment import REFJS
 from tests.explain.situations.faults import FAULTS, PATIENCE, WITH_REMEDY, Kind, healthy
 from tests.explain.situations.judge import Verdict, play

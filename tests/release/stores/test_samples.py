@@ -17,7 +17,7 @@ from typing import Final
 import pytest
 
 from refjs.core.storage.store_format import FORMAT
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.units import SECOND
 from refjs.core.wire import headers
 from tests.release.stores.samples import KINDS, api, joined, told

@@ -10,7 +10,7 @@ from refjs.core.replica.replica import Replica
 from refjs.core.stream.entries import Publish
 from refjs.core.types.config import AckPolicy, ConsumerConfig, StreamConfig
 from refjs.core.types.plain import encode_config
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.units import SECOND
 from sim.checkers.online.replica_audit import Auditor
 from sim.histories.history import History

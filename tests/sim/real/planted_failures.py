@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from contextlib import suppress
 
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.rng import Rng
 from sim import faults as f
 from sim.checkers.verdict import Kind

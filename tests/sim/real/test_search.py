@@ -10,7 +10,7 @@ from random import Random
 import pytest
 
 from refjs.cli.main import main
-from refjs.core.types.profile import DEFAULT, profile
+from refjs.core.types.release_behaviour import DEFAULT, profile
 from refjs.core.types.rng import Rng
 from sim import faults as f
 from sim.checkers.verdict import Kind

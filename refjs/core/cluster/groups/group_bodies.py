@@ -41,7 +41,7 @@ from refjs.core.stream.store import MessageStore
 from refjs.core.types.config import Compression
 from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.types.message import StoredMessage
-from refjs.core.types.profile import DEFAULT, Profile
+from refjs.core.types.release_behaviour import DEFAULT, ReleaseBehaviour
 from refjs.core.types.steps import Steps, finish
 from refjs.core.types.units import Seq
 
@@ -148,7 +148,7 @@ class GroupBodies(BodyStore):
         self._parts = self._sparse = self._emptied_to = 0
         self._to_empty = []
 
-    def restore(self, state: bytes, profile: Profile) -> Replica:
+    def restore(self, state: bytes, profile: ReleaseBehaviour) -> Replica:
         """Restore a replica from ``state``, which is the result of ``save_index_snapshot`` or a full snapshot."""
         if not is_index_snapshot(state):
             self.clear()
@@ -190,7 +190,7 @@ class GroupBodies(BodyStore):
             self._log.remove_damaged_copy()
         yield from erase_stray_records(store, self.stream_bodies)
 
-    def clone_store_from_snapshot(self, state: bytes, profile: Profile) -> MessageStore:
+    def clone_store_from_snapshot(self, state: bytes, profile: ReleaseBehaviour) -> MessageStore:
         """Return a second store with the messages of ``state``, the latest snapshot. Only one of them may change."""
         return Replica.from_index_checkpoint(_split_index_snapshot(state)[0], profile, self).stream.store
 

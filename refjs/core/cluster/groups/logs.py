@@ -45,7 +45,7 @@ from refjs.core.storage.store_format import MARKERS, STANDALONE_META
 from refjs.core.types.config import StorageKind, StreamConfig
 from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.log_line import Level, LogLine
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 from refjs.core.types.rng import Rng
 from refjs.core.types.steps import Steps, finish
 from refjs.core.types.units import SECOND, Nanos, Seq, ServerId
@@ -147,7 +147,7 @@ class ClusterLogs(Logs):
         return log, []
 
     def open_group(
-        self, assignment: AssignStream, config: StreamConfig, profile: Profile
+        self, assignment: AssignStream, config: StreamConfig, profile: ReleaseBehaviour
     ) -> tuple[Log[GroupEntry], Replica]:
         self.unreadable.decide_repair(assignment.group, self.now)
         try:
@@ -188,7 +188,7 @@ class ClusterLogs(Logs):
         return ClosedLog(stream_open_error_text(error), hidden=True)
 
     def _open_stream_group(
-        self, assignment: AssignStream, config: StreamConfig, profile: Profile
+        self, assignment: AssignStream, config: StreamConfig, profile: ReleaseBehaviour
     ) -> tuple[Log[GroupEntry], Replica]:
         files, is_initial_member = self._disk.list(f"{assignment.group}/"), self._is_initial_member(assignment)
         for name in files:
@@ -258,7 +258,7 @@ class ClusterLogs(Logs):
         is_younger = 0 < meta.index_at_start < meta.applying
         return assignment.revision == 1 and (is_younger or assignment.timestamp > self._began + _CLOCKS_DIFFER)
 
-    def restore(self, assignment: AssignStream, snapshot: bytes, profile: Profile) -> Replica:
+    def restore(self, assignment: AssignStream, snapshot: bytes, profile: ReleaseBehaviour) -> Replica:
         group = self.groups[assignment.group]
         bodies, work = group.stream_body_store, group.work
         is_downloaded, bodies.downloaded, bodies.is_shared = (

@@ -5,10 +5,10 @@ from refjs.core.api_json.consumer_requests import decode_consumer_create, decode
 from refjs.core.api_json.fields import is_empty_request
 from refjs.core.errors import table
 from refjs.core.errors.table import ApiError
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 
 
-def find_early_error(kind: str, body: bytes, profile: Profile) -> ApiError | None:
+def find_early_error(kind: str, body: bytes, profile: ReleaseBehaviour) -> ApiError | None:
     """Return the error in a body that is checked before everything else. ``kind`` is the type of the response."""
     asked: object = None
     if kind == "consumer_create_response":
@@ -20,7 +20,7 @@ def find_early_error(kind: str, body: bytes, profile: Profile) -> ApiError | Non
     return asked if isinstance(asked, ApiError) else None
 
 
-def find_leader_independent_error(kind: str, body: bytes, profile: Profile) -> ApiError | None:
+def find_leader_independent_error(kind: str, body: bytes, profile: ReleaseBehaviour) -> ApiError | None:
     """Return the error in a body that is checked after the API level and the account, but needs no stream leader."""
     asked: object = None
     if kind in ("consumer_remove_peer_response", "consumer_evacuate_peer_response"):

@@ -30,7 +30,7 @@ from refjs.core.replica.entries import CreateConsumer, ForConsumer
 from refjs.core.replica.outcomes import GroupOutcome
 from refjs.core.types.config import ConsumerConfig, ConsumerLimits, Retention, StreamConfig
 from refjs.core.types.plain import encode_config
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 
 _EPHEMERAL_NAME: Final = 8
 _UNLIMITED: Final = 1 << 30
@@ -387,7 +387,7 @@ def _listed_consumer_names(stream: StreamHost) -> list[str]:
     return sorted(name for name, host in stream.consumers.items() if not host.consumer.config.direct)
 
 
-def _omits_inactive_threshold(asked: ConsumerConfig, profile: Profile) -> bool:
+def _omits_inactive_threshold(asked: ConsumerConfig, profile: ReleaseBehaviour) -> bool:
     """Return whether a request describes an ephemeral consumer without an inactive threshold.
 
     Releases that set the default threshold after they compare configurations never treat such a create request as

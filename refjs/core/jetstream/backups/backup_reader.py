@@ -30,7 +30,7 @@ from refjs.core.stream.store import MessageStore
 from refjs.core.types.config import NOT_IN_NAME, AckPolicy, StreamConfig
 from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 from refjs.core.types.message import StoredMessage
-from refjs.core.types.profile import Profile
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 from refjs.core.types.units import Nanos, Seq
 
 _NOT_IN_SUBJECT: Final = re.compile(rb"[ \t\r\n]")
@@ -60,7 +60,11 @@ class BackupReader:
     """
 
     def __init__(
-        self, config: StreamConfig, profile: Profile, sizes: Sizes = DEFAULT_SIZES, codec: BlockCodec = NO_COMPRESSION
+        self,
+        config: StreamConfig,
+        profile: ReleaseBehaviour,
+        sizes: Sizes = DEFAULT_SIZES,
+        codec: BlockCodec = NO_COMPRESSION,
     ) -> None:
         self.fault = ""
         self.bytes = 0

@@ -40,8 +40,8 @@ from refjs.core.types.config import StreamConfig, StreamSource
 from refjs.core.types.digits import parse_u64
 from refjs.core.types.log_line import Level
 from refjs.core.types.message import LostMessage, Message
-from refjs.core.types.profile import Profile
 from refjs.core.types.records import SourceInfo, StreamInfo
+from refjs.core.types.release_behaviour import ReleaseBehaviour
 from refjs.core.types.rule_set import ORIGINAL_RULES, RULES_8, RULES_11
 from refjs.core.types.units import SECOND, Nanos, Seq, Subject
 from refjs.core.wire import headers
@@ -73,7 +73,7 @@ request without an API level works with any server that supports mirrors.
 """
 
 
-def _highest_api_level_index(profile: Profile) -> int:
+def _highest_api_level_index(profile: ReleaseBehaviour) -> int:
     """Return the index in ``_LEVELS`` of the highest API level that the emulated nats-server version supports."""
     return next(index for index, level in enumerate(_LEVELS) if int(level or b"0") <= profile.api_level)
 

@@ -14,7 +14,7 @@ from refjs.core.jetstream.streams.checkpoint_timer import AFTER_CHANGE
 from refjs.core.raft.durable_state import DiskStore
 from refjs.core.storage.parity import parity_size
 from refjs.core.types.log_line import Level
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.units import SECOND
 from tests.support.cluster_net import Client, ClusterNet, cluster
 from tests.support.stored_memory_streams import keep_memory_streams_on_disk

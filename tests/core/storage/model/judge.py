@@ -13,7 +13,7 @@ from refjs.core.storage.log_segments import offset_in_file
 from refjs.core.storage.records import OVERHEAD
 from refjs.core.storage.segments import Segments
 from refjs.core.stream.store import MessageStore
-from refjs.core.types.profile import DEFAULT
+from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.units import SECOND
 from sim.checkers.online.leaks import record_file_and_object_leaks
 from sim.checkers.online.plain_files import read_raw_and_decoded_bytes

@@ -1,7 +1,7 @@
-"""Profiles, which describe the behaviour of each nats-server release (docs/decisions/0006, docs/spec/profiles.md).
+"""The behaviour of each nats-server release (docs/decisions/0006, docs/spec/profiles.md).
 
-Each intentional difference between releases has a field in ``Profile``. Other modules check these fields and never
-compare version numbers.
+Each intentional difference between releases has a field in ``ReleaseBehaviour``. Other modules check these fields
+and never compare version numbers.
 """
 
 from dataclasses import replace
@@ -15,7 +15,7 @@ type Version = tuple[int, int, int]
 
 @final
 @dataclass(frozen=True, slots=True)
-class Profile:
+class ReleaseBehaviour:
     """The behaviour of one nats-server release."""
 
     release: str
@@ -177,7 +177,7 @@ ADDITIONS: Final = (
 """The additions since 2.10. Profiles, a stream's required API level and the conformance suite all read this table."""
 
 
-def profile(release: str) -> Profile:
+def profile(release: str) -> ReleaseBehaviour:
     """Return the profile of ``release``. Raise ``ValueError`` if the release is not in ``RELEASES``."""
     if release not in RELEASES:
         raise ValueError(f"no profile for release {release!r}: known are {RELEASES[0]} to {RELEASES[-1]}")
@@ -186,7 +186,7 @@ def profile(release: str) -> Profile:
     level = max([each.api_level for each in ADDITIONS if each.since <= version], default=0)
     later = [each for each in ADDITIONS if each.since > version]
     unknown = frozenset([name for each in later for name in each.stream_settings + each.other_fields])
-    return Profile(
+    return ReleaseBehaviour(
         release=release,
         api_level=level,
         info_api_level=level if version >= (2, 12, 0) else 0,
