@@ -15,10 +15,10 @@ from refjs.support.processes.ports import reserve_port
 from refjs.testing.peer import RealServer, ServerProcess
 from tests.differential.layouts.catalogue import Auth, Layout, Mix, Restart
 from tests.differential.layouts.forked import ForkedServer
-from tests.differential.layouts.idle import await_idle
 from tests.differential.layouts.plan import Plan, Position
 from tests.differential.layouts.relay import HOST, Destination, Relay
 from tests.differential.layouts.service_client import CalloutService, upload
+from tests.support.idle import await_idle
 from tests.support.requester import Requester
 
 _READY_SECONDS: Final = 60.0
