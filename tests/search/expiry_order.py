@@ -17,7 +17,7 @@ def expire_together(first: dict[str, str], second: dict[str, str], subject: str,
     builder = TraceBuilder()
     builder.create(**config | ({"max_age": 0} if by_update else {}))
     builder.publish("%.early", headers={"Nats-TTL": "2s"})  # Its expiry postpones the next check by 250 ms.
-    builder.wait(50)
+    builder.wait(125)  # The next two expire midway between those two checks, so a late timer still finds neither.
     builder.publish("%.a", headers=first)
     builder.publish(subject, headers=second | {"Nats-Msg-Id": "second"})
     builder.wait(2050)
