@@ -21,12 +21,10 @@ _POINTERS: Final = re.compile(r"map\[(?!string\])[^\]]+\]|\[0x[^\]]*\]|(?<=')\[%
 _FORMATTED: Final = re.compile(r"%![sq]\([a-z0-9]+=(.*?)\)")
 _ANYWHERE: Final = re.compile(
     r"^t\.conf:\d+:\d+: (?=Nkey users|User entry|Not a valid public nkey for a user|Authorization callouts"
-    r"|Missing weight|Latency subject|Not a valid public nkey for an account|Duplicate (?:user|nkey))",
+    r"|Missing weight|Latency subject|Not a valid public nkey for an account|Duplicate (?:user|nkey|'store_dir'))",
     re.MULTILINE,
 )
 """Errors for which nats-server reports the location of an arbitrary field of the block."""
-_ORDERS: Final = 20
-"""How often nats-server is retried. The chance of missing one of two orders is one in a million."""
 
 
 def shown(verdict: str) -> set[str]:
@@ -40,19 +38,6 @@ def shown(verdict: str) -> set[str]:
     verdict = re.sub(r"(?<=for an account: )[^\"].*", "...", verdict)
     verdict = re.sub(r"(?<=is not a valid seed: ).*", "...", verdict)  # refjs does not quote a secret.
     return {line for line in verdict.split("\n") if line and "runtime error" not in line}
-
-
-def real_complaints(path: Path, ours: set[str]) -> set[str]:
-    """Return the errors of nats-server: ``ours`` if any attempt gives them, and otherwise the last attempt's.
-
-    nats-server iterates over maps in random order, so it may report either location of a repeated mistake.
-    """
-    real = shown(real_verdict(path))
-    for _ in range(_ORDERS):
-        if real == ours:
-            break
-        real = shown(real_verdict(path))
-    return real
 
 
 def texts(frame: str) -> Iterator[str]:
@@ -80,8 +65,19 @@ def test_every_key_accepts_the_same_values_as_nats_server(
         path.write_text(text)
         ours = our_verdict(path, together=True)
         if "is not supported by refjs" not in ours:
-            real = real_complaints(path, shown(ours))
+            real = shown(real_verdict(path))
             assert shown(ours) == real or shown(our_verdict(path)) == real, text
+
+
+def test_repeated_store_dir_is_reported_at_one_of_its_locations(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """nats-server reads the keys in random order, so either location is correct."""
+    monkeypatch.chdir(tmp_path)
+    path = tmp_path / "t.conf"
+    path.write_text("jetstream: {store_dir: a}\nstore_dir: b\n")
+    correct = {f"t.conf:{location}: Duplicate 'store_dir' configuration" for location in ("1:12", "2:1")}
+    assert {our_verdict(path).strip(), real_verdict(path)} <= correct
 
 
 MISFITS: Final = [
