@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 from refjs.testing.peer import ServerProcess
 from tests.differential.go_words import in_common_words
+from tests.support.idle import await_idle
 from tests.support.waiting import until
 
 type Json = "dict[str, Json] | list[Json] | str | int | float | bool | None"
@@ -102,7 +103,14 @@ def play(server: ServerProcess) -> list[Client]:
     broken.say(b"NONSENSE\r\n")
     broken.close()
     wait_for(server, "/connz?state=closed", "total", 2)
+    # nats-server lists a connection as closed in one goroutine, and removes it from its account in another.
+    until(lambda: _count_connections(server) == 2, "the closed connections have left their account")
+    await_idle([server.pid])  # It also counts requests and traffic after their effects are visible.
     return [first, second]
+
+
+def _count_connections(server: ServerProcess) -> int:
+    return sum(account["conns"] for account in json.loads(fetch(server, "/accstatz").body)["account_statz"])
 
 
 def wait_for(server: ServerProcess, path: str, member: str, count: int) -> None:

@@ -63,6 +63,11 @@ class SystemClient:
         self._session.send()
         self._collect()
 
+    def await_queued_events(self) -> None:
+        """Wait for the events that the server has queued so far. A system response goes through the same queue."""
+        self.ask("$SYS.REQ.SERVER.PING.IDZ")
+        self.messages = [each for each in self.messages if not each[0].startswith(self._inbox.decode())]
+
     def is_closed(self) -> bool:
         """Return whether the server closes the connection within a short time."""
         self._session.read_until(lambda: False, 5.0)

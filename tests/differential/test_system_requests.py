@@ -2,7 +2,8 @@
 
 import json
 import socket
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -73,15 +74,28 @@ class Pair(NamedTuple):
     ours: Side
 
 
-@pytest.fixture(scope="module")
-def pair() -> Iterator[Pair]:
-    """Both servers with the same accounts."""
+@contextmanager
+def _start_pair() -> Iterator[Pair]:
     with RealServer(config=CONFIG) as real, ServedInThread(OPTIONS) as ours:
         pair = Pair(side(real.port), side(ours.port))
         yield pair
         for each in pair:
             each.system.close()
             each.user.close()
+
+
+@pytest.fixture(scope="module")
+def pair() -> Iterator[Pair]:
+    """Both servers with the same accounts, for tests that leave their connections and streams unchanged."""
+    with _start_pair() as pair:
+        yield pair
+
+
+@pytest.fixture
+def own_pair() -> Iterator[Pair]:
+    """Both servers for one test. nats-server removes a connection in the background, which a later test could see."""
+    with _start_pair() as pair:
+        yield pair
 
 
 def same(real: Json, ours: Json) -> None:
@@ -197,46 +211,73 @@ def test_kick_or_ldm_of_an_unknown_client_gets_the_same_error(pair: Pair, kind: 
     same(real, ours)
 
 
+def _watch_connections(port: int) -> SystemClient:
+    """Return a client that collects all events about connections, except those of its own login."""
+    watcher = SystemClient(port, "sys", name="events")
+    watcher.await_queued_events()
+    watcher.subscribe("$SYS.SERVER.*.CLIENT.AUTH.ERR")
+    watcher.subscribe("$SYS.ACCOUNT.>")
+    return watcher
+
+
+def _take_events(watcher: SystemClient, suffixes: Sequence[str], *, is_real: bool) -> list[tuple[str, Json]]:
+    """Wait for the events of one client, and check that their subjects end in ``suffixes``, in that order.
+
+    nats-server publishes DISCONNECT from a goroutine of its own, so that event can overtake the one before it.
+    """
+    for suffix in suffixes:
+        watcher.await_message(suffix, suffixes.count(suffix))
+    watcher.await_queued_events()
+    events = [event for event in watcher.messages if ".ACCOUNT.SYS." not in event[0]]
+    watcher.messages.clear()
+    if is_real and len(events) > 1 and events[-2][0].endswith(".DISCONNECT"):
+        events[-2:] = events[-1], events[-2]
+    subjects = [subject for subject, _ in events]
+    assert len(subjects) == len(suffixes), subjects
+    assert all(map(str.endswith, subjects, suffixes, strict=True)), subjects
+    return events
+
+
+VISIT: Final = ("B.SERVER.CONNS", "B.CONNECT", "B.SERVER.CONNS", "B.DISCONNECT")
+REFUSAL: Final = ("AUTH.ERR", "$G.DISCONNECT")
+
+
 @pytest.mark.req(
     "EVT-SYS-001", "EVT-SYS-002", "EVT-SYS-003", "EVT-SYS-004", "EVT-GEN-001", "EVT-GEN-006", "EVT-REQ-004"
 )
-def test_connect_and_disconnect_events_match_nats_server(pair: Pair) -> None:
+def test_connect_and_disconnect_events_match_nats_server(own_pair: Pair) -> None:
     """Clients that connect, are rejected, leave or are kicked cause the same events in the same order."""
     seen: list[list[tuple[str, Json]]] = []
-    for port, system, _, server_id in pair:
-        watcher = SystemClient(port, "sys", name="events")
-        watcher.subscribe("$SYS.SERVER.*.CLIENT.AUTH.ERR")
-        watcher.subscribe("$SYS.ACCOUNT.>")
-        watcher.messages.clear()
+    for port, system, _, server_id in own_pair:
+        watcher = _watch_connections(port)
+        take = partial(_take_events, watcher, is_real=port == own_pair.real.port)
         client = SystemClient(port, "b", name="comes")
         client.publish("x", "1234")
         client.close()
-        watcher.await_message("B.DISCONNECT")
+        events = take(VISIT)
         kicked = SystemClient(port, "b", name="kicked")
         listed = system.ask("$SYS.REQ.ACCOUNT.B.CONNZ")
         cid = listed["data"]["connections"][0]["cid"]  # type: ignore[index,call-overload]
         system.ask(f"$SYS.REQ.SERVER.{server_id}.KICK", f'{{"cid":{cid}}}')
         assert kicked.is_closed()
         kicked.close()
-        watcher.await_message("B.DISCONNECT", 2)
+        events += take(VISIT)
         with pytest.raises((AssertionError, ConnectionError)):
             SystemClient(port, "b", "wrong", name="refused")
-        watcher.await_message("$G.DISCONNECT")
-        events = [(subject.replace(server_id, "ID"), value) for subject, value in watcher.messages]
-        seen.append([event for event in events if event[0].startswith("$SYS") and ".ACCOUNT.SYS." not in event[0]])
+        events += take(REFUSAL)
+        seen.append([(subject.replace(server_id, "ID"), comparable(value)) for subject, value in events])
         watcher.close()
-    real, ours = ([(subject, comparable(value)) for subject, value in events] for events in seen)
-    assert [subject for subject, _ in ours] == [subject for subject, _ in real]
+    real, ours = seen
     assert ours == real
 
 
 @pytest.mark.req("EVT-SYS-005")
 @pytest.mark.long
-def test_statsz_event_has_the_same_fields(pair: Pair) -> None:
+def test_statsz_event_has_the_same_fields(own_pair: Pair) -> None:
     """A server publishes its statistics soon after a client subscribes."""
-    for _, system, _, server_id in pair:
+    for _, system, _, server_id in own_pair:
         system.subscribe(f"$SYS.SERVER.{server_id}.STATSZ")
-    real, ours = (each.system.await_message(".STATSZ")[0] for each in pair)
+    real, ours = (each.system.await_message(".STATSZ")[0] for each in own_pair)
     assert keys(ours) == keys(real)
 
 
@@ -257,16 +298,19 @@ API_REQUESTS: Final = [
 
 
 @pytest.mark.req("EVT-ADV-001", "EVT-GEN-002", "EVT-GEN-006")
-def test_api_audit_advisories_match_nats_server(pair: Pair) -> None:
+def test_api_audit_advisories_match_nats_server(own_pair: Pair) -> None:
     """Every API request except a successful message get causes an advisory with its client and its response."""
     reported: list[list[dict[str, Json]]] = []
-    for port, *_ in pair:
+    for port, *_ in own_pair:
         client = SystemClient(port, "a", name="auditor")
         client.subscribe("$JS.EVENT.ADVISORY.API")
+        audited = 0
         for subject, body in API_REQUESTS:
             client.ask(f"$JS.API.{subject}", body, may_be_ignored=subject == "NOPE")
-            client.publish("s.1", "1")
-        client.await_message("ADVISORY.API", len(API_REQUESTS) - 2)
+            # nats-server publishes an advisory after the response, so the next request could overtake it.
+            audited += subject != "NOPE" and body != '{"seq":1}'
+            client.await_message("ADVISORY.API", audited)
+            client.ask("s.1", "1")
         reported.append(
             [value for subject, value in client.messages if subject.endswith(".API") and isinstance(value, dict)]
         )
@@ -291,9 +335,9 @@ def test_shutdown_event_is_published_before_exit() -> None:
 
 
 @pytest.mark.req("EVT-REQ-007")
-def test_only_the_system_account_can_purge_an_account(pair: Pair) -> None:
+def test_only_the_system_account_can_purge_an_account(own_pair: Pair) -> None:
     """Only the system account may delete all streams of an account."""
-    for port, system, *_ in pair:
+    for port, system, *_ in own_pair:
         client = SystemClient(port, "a", name="owner")
         client.ask("$JS.API.STREAM.CREATE.P", '{"name":"P","storage":"memory"}')
         assert client.ask("$JS.API.ACCOUNT.PURGE.A", may_be_ignored=True) is None
@@ -322,24 +366,31 @@ OPEN_TO_ALL: Final = "accounts { $SYS { users: [{user: sys, password: pw}] } }\n
 CLOSED_TO_SOME: Final = (
     "accounts { $SYS { users: [{user: sys, password: pw}] }, A { users: [{user: a, password: pw}] } }\n"
 )
-STRANGERS: Final = (b"", b"PING\r\n", b'CONNECT {"verbose":false}\r\nPING\r\n', b"NONSENSE\r\n", b"CONNECT {\r\n")
+_ADMITTED: Final = ("$G.CONNECT", "$G.DISCONNECT")
+_GONE: Final = ("$G.DISCONNECT",)
+STRANGERS: Final[dict[bytes, dict[str, tuple[str, ...]]]] = {
+    b"": {OPEN_TO_ALL: _GONE, CLOSED_TO_SOME: _GONE},
+    b"PING\r\n": {OPEN_TO_ALL: _ADMITTED, CLOSED_TO_SOME: REFUSAL},
+    b'CONNECT {"verbose":false}\r\nPING\r\n': {OPEN_TO_ALL: _ADMITTED, CLOSED_TO_SOME: REFUSAL},
+    b"NONSENSE\r\n": {OPEN_TO_ALL: _ADMITTED, CLOSED_TO_SOME: REFUSAL},
+    b"CONNECT {\r\n": {OPEN_TO_ALL: _GONE, CLOSED_TO_SOME: _GONE},
+}
+"""What each anonymous client sends, and the events that it causes in each configuration."""
 
 
-def told_of_strangers(server: ServerProcess) -> list[tuple[str, Json, Json]]:
+def told_of_strangers(server: ServerProcess, config: str) -> list[tuple[str, Json, Json]]:
     """Connect and disconnect anonymous clients. Return the subject, the reason and the account of each event."""
-    watcher = SystemClient(server.port, "sys")
-    watcher.subscribe("$SYS.ACCOUNT.>")
-    watcher.subscribe("$SYS.SERVER.*.CLIENT.AUTH.ERR")
-    watcher.messages.clear()
-    for number, sent in enumerate(STRANGERS):
+    watcher = _watch_connections(server.port)
+    published: list[tuple[str, Json]] = []
+    for sent, suffixes in STRANGERS.items():
         with socket.create_connection((server.host, server.port)) as unknown:
             unknown.recv(1 << 16)
             if sent:
                 unknown.sendall(sent)
                 unknown.recv(1 << 16)
-        watcher.await_message("DISCONNECT", number + 1)
+        published += _take_events(watcher, suffixes[config], is_real=isinstance(server, RealServer))
     events: list[tuple[str, Json, Json]] = []
-    for subject, event in watcher.messages:
+    for subject, event in published:
         assert isinstance(event, dict)
         client = event["client"]
         assert isinstance(client, dict)
@@ -355,4 +406,4 @@ def told_of_strangers(server: ServerProcess) -> list[tuple[str, Json, Json]]:
 def test_events_for_anonymous_clients_match_nats_server(config: str) -> None:
     """Anonymous clients cause events in the global account, even if they send nothing."""
     with RealServer(config=config, jetstream=False) as real, FollowingServer(config=config, jetstream=False) as ours:
-        assert told_of_strangers(ours) == told_of_strangers(real)
+        assert told_of_strangers(ours, config) == told_of_strangers(real, config)
