@@ -5,16 +5,20 @@ nats-server writes that frame depends on the timing of its threads.
 """
 
 import re
+import select
 import socket
 import struct
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, closing
 from typing import Final, Self
 
 import pytest
 
-from refjs.configuration.options import ServerOptions, WebSocketConfig
-from refjs.testing.peer import RealServer
-from tests.support.serving import HOST, Serving
+from refjs.testing.peer import RealServer, ServerProcess
+from tests.differential.following import FollowingServer
+from tests.support.idle import await_idle
+from tests.support.serving import HOST
+from tests.support.waiting import eventually, until
 from tests.support.websocket_bytes import (
     BINARY,
     CLOSE,
@@ -29,14 +33,10 @@ from tests.support.websocket_bytes import (
     frame,
     frames,
     mask,
-    read,
     request,
 )
 
-TIMEOUT_SECONDS: Final = 0.2
-QUIET_SECONDS: Final = 0.03
-_PATIENCES: Final = (1, 1, 3, 10)
-"""The factor on the timeout for each attempt. A difference may only mean that a server was too slow to respond."""
+_PATIENCE_SECONDS: Final = 10.0
 
 HELLO: Final = b'CONNECT {"verbose":false}\r\n'
 R: Final = request()
@@ -77,7 +77,6 @@ FRAMES: Final = {
         frame(BINARY, HELLO)[:1], frame(BINARY, HELLO)[1:9], frame(BINARY, HELLO)[9:] + frame(BINARY, b"PING\r\n")
     ],
     "empty": [frame(BINARY) + frame(BINARY, HELLO + b"PING\r\n")],
-    "several": [frame(BINARY, HELLO) + frame(BINARY, b"PING\r\n") * 3],
     "farewell": [close(1000, b"bye")], "no status": [frame(CLOSE)], "own status": [close(4000)],
     "bad utf8": [close(1000, b"\xff\xfe")],
     "payload too large": [frame(BINARY, HELLO + b"PUB a 99999999\r\n")],
@@ -101,38 +100,81 @@ ORIGINS: Final = (
 )  # fmt: skip
 
 
-class Pair:
-    """A refjs server and a nats-server with the same ``websocket`` block."""
+class _Conversation:
+    """A connection to one server. ``answers`` has what arrived after each write."""
 
-    def __init__(self, config: WebSocketConfig, block: str) -> None:
-        self._serving = Serving(ServerOptions(websocket=config))
+    def __init__(self, server: ServerProcess) -> None:
+        found = _PORT.search(server.log)
+        assert found is not None, server.log
+        self._server = server
+        self._socket = socket.create_connection((HOST, int(found[1])), _PATIENCE_SECONDS)
+        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._received: list[bytes] = []
+        self.has_ended = False
+
+    def close(self) -> None:
+        """Close the connection."""
+        self._socket.close()
+
+    def send(self, data: bytes) -> None:
+        """Write ``data``, which begins a new answer."""
+        self._received.append(b"")
+        self._socket.sendall(data)
+
+    def upgrade(self, upgrade_request: bytes) -> None:
+        """Send a valid request, and wait for the INFO frame after the response."""
+        self.send(upgrade_request)
+        until(lambda: self.collect()[0].partition(b"\r\n\r\n")[2], "INFO")
+
+    def collect(self) -> list[bytes]:
+        """Wait until the server has nothing left to do, and return all answers so far."""
+        await_idle([self._server.pid])
+        while not self.has_ended and select.select([self._socket], [], [], 0)[0]:
+            try:
+                data = self._socket.recv(1 << 18)
+            except ConnectionError:
+                data = b""
+            self._received[-1] += data
+            self.has_ended = not data
+        *earlier, last = map(comparable, self._received)
+        return [*earlier, last + (b"<END>" if self.has_ended else b"")]
+
+
+class Pair:
+    """A nats-server and a refjs server with the same ``websocket`` block."""
+
+    def __init__(self, block: str = "") -> None:
         text = f'websocket {{\n listen: "{HOST}:-1"\n no_tls: true\n {block}\n}}\n'
-        self._real = RealServer(config=text, jetstream=False)
+        self.servers = RealServer(config=text, jetstream=False), FollowingServer(config=text, jetstream=False)
 
     def __enter__(self) -> Self:
-        self._serving.__enter__()
-        self._real.__enter__()
-        self.ports = []
-        for log in (self._real.log, self._serving.log):
-            found = _PORT.search(log)
-            assert found is not None, log
-            self.ports.append(int(found[1]))
+        with ExitStack() as stack:
+            for server in self.servers:
+                stack.enter_context(server)
+            self._stack = stack.pop_all()
         return self
 
     def __exit__(self, *_exc: object) -> None:
-        self._real.close()
-        self._serving.__exit__()
+        with self._stack:
+            ours = self.servers[1]
+            assert ours.running, ours.log
+            assert "call failed: " not in ours.log, ours.log
 
     def hear[T](self, sent: Sequence[bytes], shown: Callable[[list[bytes]], T]) -> tuple[T, T]:
-        """Return what is ``shown`` of both servers' responses. Retry with longer timeouts until they agree."""
-        real = ours = None
-        for timeout in _PATIENCES:
-            real, ours = (shown(_converse(port, sent, timeout)) for port in self.ports)
-            if ours == real:
-                break
-        assert real is not None
-        assert ours is not None
-        return real, ours
+        """Send each item once to both servers, and return what is ``shown`` of their responses."""
+        with closing(_Conversation(self.servers[0])) as real, closing(_Conversation(self.servers[1])) as ours:
+            for number, each in enumerate(sent, start=1):
+                real.send(each)
+                ours.send(each)
+                # A server can sleep briefly in the middle of a response, so a difference counts only if it lasts.
+                heard = eventually(
+                    lambda: (shown(real.collect()), shown(ours.collect())),
+                    lambda both: both[0] == both[1],
+                    _PATIENCE_SECONDS,
+                )
+                if number == len(sent) or heard[0] != heard[1] or real.has_ended or ours.has_ended:
+                    return heard
+        raise AssertionError("a conversation needs at least one item")
 
     def compare(self, *conversations: Sequence[bytes]) -> list[bytes]:
         """Run each conversation on a new connection to each server, and return the responses, which must match."""
@@ -144,36 +186,21 @@ class Pair:
         return answers
 
 
-def _converse(port: int, sent: Sequence[bytes], timeout: int) -> list[bytes]:
-    """Send each item after the response to the previous one is complete, as judged by a period of silence."""
-    answers: list[bytes] = []
-    with socket.create_connection((HOST, port)) as connection:
-        for each in sent:
-            connection.sendall(each)
-            data, ended = read(connection, timeout * TIMEOUT_SECONDS, timeout * QUIET_SECONDS)
-            answers.append(comparable(data) + (b"<END>" if ended else b""))
-            if ended:
-                break
-    return answers
-
-
 def _head(answers: list[bytes]) -> bytes:
     return answers[0].partition(b"\r\n\r\n")[0]
 
 
-def _last(port: int, sent: Sequence[bytes]) -> bytes:
-    """Return the last answer in a conversation that should end."""
-    answer = b""
-    for timeout in _PATIENCES:
-        answer = _converse(port, sent, timeout)[-1]
-        if answer.endswith(b"<END>"):
-            break
-    return answer
+def _last(server: ServerProcess, upgrade: bytes, violation: bytes) -> bytes:
+    """Return the answer to a frame that should end the connection."""
+    with closing(_Conversation(server)) as conversation:
+        conversation.upgrade(upgrade)
+        conversation.send(violation)
+        return eventually(conversation.collect, lambda _: conversation.has_ended, _PATIENCE_SECONDS)[-1]
 
 
 @pytest.fixture(scope="module", name="pair")
 def _pair() -> Iterator[Pair]:
-    with Pair(WebSocketConfig(host=HOST, port=-1), "") as pair:
+    with Pair() as pair:
         yield pair
 
 
@@ -195,11 +222,26 @@ def test_frame_handling_matches_nats_server(pair: Pair, name: str) -> None:
 
 @pytest.mark.peer
 @pytest.mark.req("CFG-WS-003")
+def test_several_frames_in_one_write_are_all_answered(pair: Pair) -> None:
+    """refjs responds in one frame. nats-server uses more if its writer wakes before its reader has finished."""
+    pongs, answers = b"PONG\r\n" * 3, []
+    for server in pair.servers:
+        with closing(_Conversation(server)) as conversation:
+            conversation.upgrade(R)
+            conversation.send(frame(BINARY, HELLO) + frame(BINARY, b"PING\r\n") * 3)
+            answers.append(frames(eventually(conversation.collect, lambda heard: heard[1].count(b"PONG") >= 3)[1]))
+    real, ours = answers
+    assert ({first for first, _ in real}, b"".join(payload for _, payload in real)) == ({0x82}, pongs)
+    assert ours == [(0x82, pongs)]
+
+
+@pytest.mark.peer
+@pytest.mark.req("CFG-WS-003")
 def test_framing_violation_closes_the_connection(pair: Pair) -> None:
     """A framing violation closes the connection on both servers, with the status 1002 or silently."""
     for name, sent in VIOLATIONS.items():
-        for port in pair.ports:
-            answer = _last(port, [R, sent])
+        for server in pair.servers:
+            answer = _last(server, R, sent)
             assert answer.endswith(b"<END>"), name
             said = frames(answer.removesuffix(b"<END>"))
             assert all(first == 0x88 and payload[:2] == b"\x03\xea" for first, payload in said), (name, answer)
@@ -208,19 +250,15 @@ def test_framing_violation_closes_the_connection(pair: Pair) -> None:
 @pytest.mark.peer
 @pytest.mark.req("CFG-WS-002")
 @pytest.mark.parametrize(
-    ("config", "block"),
+    "block",
     [
-        pytest.param(WebSocketConfig(host=HOST, port=-1, same_origin=True), "same_origin: true", id="same"),
-        pytest.param(
-            WebSocketConfig(host=HOST, port=-1, allowed_origins=("http://www.host1.com", "https://www.host2.com:8080")),
-            'allowed_origins: ["http://www.host1.com", "https://www.host2.com:8080"]',
-            id="allowed",
-        ),
+        pytest.param("same_origin: true", id="same"),
+        pytest.param('allowed_origins: ["http://www.host1.com", "https://www.host2.com:8080"]', id="allowed"),
     ],
 )
-def test_origin_checks_match_nats_server(config: WebSocketConfig, block: str) -> None:
+def test_origin_checks_match_nats_server(block: str) -> None:
     """Both servers allow the same origins."""
-    with Pair(config, block) as pair:
+    with Pair(block) as pair:
         answers = pair.compare(
             *([request(Origin=origin)] for origin in ORIGINS), [request(Sec_WebSocket_Origin="http://e")]
         )
@@ -235,8 +273,7 @@ def test_compression_negotiation_and_use_match_nats_server() -> None:
         DEFLATE, "permessage-deflate", "permessage-deflate; client_max_window_bits", "foo, " + DEFLATE,
         "permessage-deflate; server_no_context_takeover; server_max_window_bits=10", "x-webkit-deflate-frame",
     )  # fmt: skip
-    config = WebSocketConfig(host=HOST, port=-1, compression=True)
-    with Pair(config, "compression: true") as pair:
+    with Pair("compression: true") as pair:
         for offer in offers:
             real, ours = pair.hear([request(Sec_WebSocket_Extensions=offer)], _head)
             assert ours == real
@@ -254,16 +291,15 @@ def test_compression_negotiation_and_use_match_nats_server() -> None:
         assert our_said == real_said
         assert {first for answer in our_said for first, _ in answer} == {0x82, 0xC2}
         for bad in (frame(BINARY, b"\xff\xff\xff", reserved=0x40), frame(PING, b"\xff", reserved=0x40)):
-            for port in pair.ports:
-                assert _last(port, [sent[0], bad]).endswith(b"<END>")
+            for server in pair.servers:
+                assert _last(server, sent[0], bad).endswith(b"<END>")
 
 
 @pytest.mark.peer
 @pytest.mark.req("CFG-WS-001")
 def test_configured_headers_are_in_the_upgrade_response() -> None:
     """Configured headers are part of the answer to an upgrade."""
-    config = WebSocketConfig(host=HOST, port=-1, headers=(("X-One", "1"), ("X-Two", "zwei")))
-    with Pair(config, 'headers { "X-One": "1", "X-Two": "zwei" }') as pair:
+    with Pair('headers { "X-One": "1", "X-Two": "zwei" }') as pair:
         real, ours = pair.hear([R], lambda answers: sorted(answers[0].split(b"\r\n")))  # The order is random.
         assert ours == real
         assert {b"X-One: 1", b"X-Two: zwei"} <= set(ours)

@@ -1,7 +1,6 @@
 """Valid and invalid WebSocket bytes, as a client writes and reads them."""
 
 import re
-import socket
 import struct
 import zlib
 from typing import Final
@@ -83,18 +82,3 @@ def frames(data: bytes) -> list[tuple[int, bytes]]:
         payload, data = data[start : start + size], data[start + size :]
         found.append((first, inflate(payload) if first & 0x40 else payload))
     return found
-
-
-def read(connection: socket.socket, seconds: float, quiet: float) -> tuple[bytes, bool]:
-    """Read until ``quiet`` seconds of silence (``seconds`` at first). Return the data and whether the peer closed."""
-    data = b""
-    connection.settimeout(seconds)
-    try:
-        while more := connection.recv(1 << 18):
-            data += more
-            connection.settimeout(quiet)
-    except TimeoutError:
-        return data, False
-    except ConnectionError:
-        pass
-    return data, True
