@@ -3,7 +3,10 @@
 import json
 import re
 import time
+import zoneinfo
 from base64 import b64decode
+from importlib import resources
+from pathlib import Path
 from typing import Final
 
 import pytest
@@ -27,6 +30,7 @@ STREAMS: Final[list[dict[str, Json]]] = [
     {"name": "N", "subjects": ["n.>"], "allow_msg_schedules": True},
     {"name": "O", "subjects": ["o.>"]},
 ]
+CONFIGS: Final[dict[str, Json]] = {str(each["name"]): {**each, "storage": "memory"} for each in STREAMS}
 HOURLY: Final = {"Nats-Schedule": "@every 1h", "Nats-Schedule-Target": "t.x"}
 PATTERNS: Final = (
     *(
@@ -132,16 +136,17 @@ def test_schedule_headers_are_validated_like_nats_server(servers: Servers) -> No
     reported: list[list[tuple[bytes, Json]]] = []
     with servers.pair(reuse=True) as pair, connected(pair) as both:
         for requester in both:
-            for stream in STREAMS:
-                requester.ask(f"STREAM.CREATE.{stream['name']}", {**stream, "storage": "memory"})
+            for name in CONFIGS:
+                requester.ask(f"STREAM.CREATE.{name}", CONFIGS[name])
             answers: list[tuple[bytes, Json]] = []
             for subject, pairs in PUBLISHES:
                 answer = _publish(requester, subject, pairs)
-                message = requester.ask(f"STREAM.MSG.GET.{subject[0].upper()}", {"last_by_subj": subject}).get(
-                    "message"
-                )
+                name = subject[0].upper()
+                message = requester.ask(f"STREAM.MSG.GET.{name}", {"last_by_subj": subject}).get("message")
                 answers.append((answer, message["hdrs"] if isinstance(message, dict) else None))
-                requester.ask(f"STREAM.PURGE.{subject[0].upper()}")
+                if message is not None:  # A schedule can fire at any time, and a purge would keep its sequence.
+                    requester.ask(f"STREAM.DELETE.{name}")
+                    requester.ask(f"STREAM.CREATE.{name}", CONFIGS[name])
             reported.append(answers)
     assert [pair for pair in zip(PUBLISHES, *reported, strict=True) if pair[1] != pair[2]] == []
 
@@ -163,8 +168,8 @@ def test_messages_fired_by_schedules_match_nats_server(servers: Servers) -> None
     """Fired messages have the same payloads, sources, headers, TTLs and rollups. One-time schedules are removed."""
     kept: list[list[tuple[str, str, str]]] = []
     with servers.pair(reuse=True) as pair, connected(pair) as both:
-        for requester in both:
-            requester.ask("STREAM.CREATE.S", {**STREAMS[0], "storage": "memory"})
+        for deployment, requester in zip(pair, both, strict=True):
+            requester.ask("STREAM.CREATE.S", CONFIGS["S"])
             _publish(requester, "src.q", {"A": "b", "Nats-Msg-Id": "7", "Nats-TTL": "5m"}, b"source")
             schedules: list[tuple[str, Headers]] = [
                 ("s.1", {"X": "y", "Nats-Msg-Id": "5", "Nats-TTL": "1h", "Nats-Expected-Stream": "S", "nats-ttl": "q"}),
@@ -177,17 +182,26 @@ def test_messages_fired_by_schedules_match_nats_server(servers: Servers) -> None
                 _publish(requester, subject, {**pattern, **pairs}, subject.encode())
             often = {"Nats-Schedule": "* * * * * *", "Nats-Schedule-Target": "t.5", "Nats-Schedule-Rollup": "sub"}
             _publish(requester, "s.5", often)
-            _wait_for(requester, "t.5")
+            for number in range(1, 6):
+                _wait_for(requester, f"t.{number}")
             _publish(requester, "t.6", {"Nats-Schedule-Next": "purge", "Nats-Scheduler": "s.5"}, b"enough")
+            deployment.await_idle()  # A firing that began before the cancellation still replaces the message on t.5.
             kept.append(sorted(_stored(requester, 1, 60)))
     assert kept[1] == kept[0]
     assert [subject for subject, _, _ in kept[0]] == ["src.q", "t.1", "t.2", "t.3", "t.4", "t.5", "t.6"]
 
 
 def _wait_for(requester: Requester, subject: str) -> None:
-    until(lambda: "error" not in requester.ask("STREAM.MSG.GET.S", {"last_by_subj": subject}), subject, 20)
+    until(lambda: _get_first(requester, subject), subject, 20)
 
 
+def _get_first(requester: Requester, subject: str) -> dict[str, Json]:
+    """Return the oldest message on ``subject``, or an empty dict."""
+    message = requester.ask("STREAM.MSG.GET.S", {"seq": 1, "next_by_subj": subject}).get("message")
+    return message if isinstance(message, dict) else {}
+
+
+_LEAD_SECONDS: Final = 5
 ZONES: Final = ("UTC", "Europe/Berlin", "America/New_York", "Australia/Lord_Howe", "Asia/Kolkata", "Africa/Casablanca")
 FIELDS: Final = (
     *("* * * * * *", "*/7,{s} * * * * *", "{s} {m} {h} * * *", "{s} {m} {h} {d} {n} *", "{s} {m} {h} {d} {n},3 ?"),
@@ -198,13 +212,14 @@ FIELDS: Final = (
 
 @pytest.mark.req("STR-SCH-001", "STR-SCH-005")
 @pytest.mark.long
-def test_next_cron_time_matches_nats_server_in_every_zone() -> None:
+def test_next_cron_time_matches_nats_server_in_every_zone(monkeypatch: pytest.MonkeyPatch) -> None:
     """refjs computes the next firing time that nats-server reports, in every zone and across clock changes."""
+    monkeypatch.setenv("ZONEINFO", _find_zone_database())  # Go's default can be of another version than Python's.
     zones = KnownZones()
-    asked: dict[str, tuple[str, str]] = {}
+    asked: list[tuple[str, str]] = []
     with RealServer() as server, Requester((server.host, server.port)) as requester:
-        requester.ask("STREAM.CREATE.S", {**STREAMS[0], "storage": "memory"})
-        moment = int(time.time()) + 5
+        requester.ask("STREAM.CREATE.S", CONFIGS["S"])
+        moment = int(time.time()) + _LEAD_SECONDS
         for zone in ZONES:
             ahead = zones.offset(zone, moment * SECOND)
             assert ahead is not None
@@ -213,26 +228,39 @@ def test_next_cron_time_matches_nats_server_in_every_zone() -> None:
             for fields in FIELDS:
                 pattern = fields.format(**now, w=(local.tm_wday + 1) % 7)
                 target = f"t.{len(asked)}"
-                asked[target] = (pattern, zone)
                 pairs = {"Nats-Schedule": pattern, "Nats-Schedule-Target": target, "Nats-Schedule-Time-Zone": zone}
                 _publish(requester, f"s.{len(asked)}", pairs)
-        while time.time() < moment + 1:
-            time.sleep(0.1)
-        _wait_for(requester, f"t.{len(asked) - len(FIELDS)}")  # This schedule fires every second.
-        compared = 0
-        for target, (pattern, zone) in asked.items():
-            message = requester.ask("STREAM.MSG.GET.S", {"last_by_subj": target}).get("message")
-            if isinstance(message, dict):
-                compared += 1
-                _check_next(pattern, zone, message, zones)
+                asked.append((pattern, zone))
+        compared = sum(_check_next(requester, number, *each, zones) for number, each in enumerate(asked))
     assert compared >= len(ZONES)
 
 
-def _check_next(pattern: str, zone: str, message: dict[str, Json], zones: KnownZones) -> None:
-    reported = headers.get(b64decode(str(message["hdrs"])), b"Nats-Schedule-Next")
+def _find_zone_database() -> str:
+    """Return the folder from which ``zoneinfo`` reads."""
+    installed = [folder for folder in zoneinfo.TZPATH if Path(folder, "Europe").is_dir()]
+    return installed[0] if installed else str(resources.files("tzdata") / "zoneinfo")
+
+
+def _check_next(requester: Requester, number: int, pattern: str, zone: str, zones: KnownZones) -> bool:
+    """If a schedule is due soon, wait for its first message and check the next time in it. Return whether it was."""
     cron = parse_cron(pattern)
-    assert reported is not None
     assert cron is not None
-    fired = (parse_time(str(message["time"])) + SECOND // 2) // SECOND * SECOND
-    ours = cron.next_after(fired, lambda at: zones.offset(zone, at) or 0)
-    assert ours == parse_time(reported.decode()), (pattern, zone, json.dumps(message))
+
+    def find_next(after: int) -> int:
+        found = cron.next_after(after, lambda at: zones.offset(zone, at) or 0)
+        assert found is not None
+        return found
+
+    stored = parse_time(str(_get_first(requester, f"s.{number}")["time"]))
+    due = find_next(stored)
+    if due > stored + _LEAD_SECONDS * SECOND:
+        return False
+    _wait_for(requester, f"t.{number}")
+    message = _get_first(requester, f"t.{number}")
+    reported = headers.get(b64decode(str(message["hdrs"])), b"Nats-Schedule-Next")
+    assert reported is not None
+    fired, expected = parse_time(str(message["time"])), {find_next(due)}
+    if find_next(due) < fired:  # nats-server has missed a firing, so it may have continued from its clock, rounded.
+        expected |= {find_next(second) for second in range(due, fired + SECOND // 2 + 1, SECOND)}
+    assert parse_time(reported.decode()) in expected, (pattern, zone, json.dumps(message))
+    return True
