@@ -27,11 +27,17 @@ SAMPLE: Final = int(os.environ.get("REFJS_CASES", "41"))
     "CON-CFG-032", "CON-POS-009", "CON-PUL-002", "CON-POS-011", "CON-PRG-002", "STR-RET-005", "CON-PSH-002"
 )
 @pytest.mark.parametrize("area", ["consumers", "streams"])
-def test_named_cases_match_nats_server(area: str, nats_server_binary: Path) -> None:
+@pytest.mark.parametrize(
+    "need",
+    # A timer of nats-server can fire on either side of the next request.
+    [pytest.param(Need.NOTHING, id="nothing"), pytest.param(Need.TIME, id="time", marks=pytest.mark.slow)],
+)
+def test_named_cases_match_nats_server(area: str, need: Need, nats_server_binary: Path) -> None:
     """Whatever clients do with consumers and streams, both servers answer, deliver and count the same."""
     cases = [case for case in read_named_cases() if not case.name.startswith("paging/")]  # Those can crash it.
     chosen = [case for case in cases if case.name.startswith("consumers/") == (area == "consumers")]
-    found = [case for case in chosen if not has_restarts(case.trace)][::SAMPLE]
+    sample = [case for case in chosen if not has_restarts(case.trace)][::SAMPLE]
+    found = [case for case in sample if (restart_or_timing_requirement(case.trace) is Need.TIME) == (need is Need.TIME)]
     with RealServer(binary=nats_server_binary) as server:
         differences = check(Target(server.url), {case.name: case.trace for case in found})
     assert not differences, "\n".join(f"{name}\n{describe_deviation(finding)}" for name, finding in differences.items())
