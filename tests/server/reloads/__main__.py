@@ -17,8 +17,7 @@ def main() -> int:
     parser.add_argument("--pairs", type=int, default=200, help="the number of pairs (default: %(default)s)")
     parser.add_argument("--seed", type=int, default=0, help="the seed of the first pair (default: %(default)s)")
     args, failed = parser.parse_args(), 0
-    with tempfile.TemporaryDirectory() as home, closing(Loop()) as loop:
-        site = Site(Path(home))
+    with tempfile.TemporaryDirectory() as home, closing(Site(Path(home))) as site, closing(Loop()) as loop:
         for seed in range(args.seed, args.seed + args.pairs):
             pair = draw_pair(site, seed)
             if differences := find_differences(site, loop, pair):

@@ -13,7 +13,7 @@ from refjs.server.commands.chosen_options import options_from_file_and_flags
 from refjs.server.commands.flags import Values
 from refjs.server.reload import check_and_describe_changes
 from refjs.server.settings.check import check
-from refjs.testing.cluster import free_ports
+from refjs.support.processes.ports import reserve_port
 from refjs.testing.identities import JETSTREAM, UNLIMITED, Key, account_token, credentials, operator_token, user_token
 from tests.support.certificates import Authority, Pair
 
@@ -35,7 +35,8 @@ class Site:
 
     def __init__(self, home: Path) -> None:
         self.home = home
-        self.ports = dict(zip(_PORTS, free_ports(len(_PORTS)), strict=True))
+        self._reservations = {name: reserve_port() for name in _PORTS}  # The ports are unused between two servers.
+        self.ports: dict[str, int] = {name: each.getsockname()[1] for name, each in self._reservations.items()}
         ours, other = Authority(home, "ours"), Authority(home, "other")
         self.ca, self.both_cas = str(ours.ca_file), str(home / "both.pem")
         Path(self.both_cas).write_bytes(ours.ca_file.read_bytes() + other.ca_file.read_bytes())
@@ -50,6 +51,11 @@ class Site:
         self.credentials = home / "user.creds"
         self.credentials.write_text(credentials(user_token(self.user, self.accounts["A"]), self.user))
         self.config_file = home / "server.conf"
+
+    def close(self) -> None:
+        """Release the ports."""
+        for reservation in self._reservations.values():
+            reservation.close()
 
     def address(self, port: str) -> str:
         """Return ``host:port``."""

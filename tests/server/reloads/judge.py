@@ -5,11 +5,11 @@ import json
 import re
 import shutil
 import ssl
-import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from dataclasses import replace
 from http import HTTPStatus
+from itertools import permutations
 from pathlib import Path
 from typing import Any, Final, final
 
@@ -39,8 +39,6 @@ _BATCH: Final = b"NATS/1.0\r\nNats-Batch-Id: b\r\nNats-Batch-Sequence: %d\r\n%b\
 _STREAM: Final = {"name": "S", "subjects": ["stored"], "storage": "memory", "allow_atomic": True}
 _SETTLE_SECONDS: Final = 15.0
 _RESPONSE_SECONDS: Final = 10.0
-_STATUS_SECONDS: Final = 1.5
-"""How long a server needs to learn the tags and the free space of another."""
 
 
 def _flatten(path: str, value: object) -> Iterator[tuple[str, object]]:
@@ -164,7 +162,7 @@ class _Visit:
         if self._is_clustered:
             servers = self.server, self._neighbours["peer"]
             self.seen["meta leader"] = eventually(lambda: self._loop.call(_are_healthy(servers)))
-            time.sleep(_STATUS_SECONDS)
+            self.seen["known statuses"] = eventually(lambda: self._loop.call(_know_each_other(servers)))
 
     # -- observing ----------------------------------------------------------------------------------------------
 
@@ -317,6 +315,16 @@ async def _count_links(server: Server, page: str) -> int:
 async def _are_healthy(servers: tuple[Server, ...]) -> bool:
     pages = [each.broker.page("healthz", {}, 0) for each in servers]
     return all(each is not None and each.status == HTTPStatus.OK for each in pages)
+
+
+async def _know_each_other(servers: tuple[Server, ...]) -> bool:
+    """Return whether each server has the other's current tags and free space, by which it places streams."""
+    rosters = [each._node.cluster._roster for each in servers if each._node and each._node.cluster]
+    return all(
+        getattr(roster.status(other.me), name, None) == getattr(other.status(other.me), name)
+        for roster, other in permutations(rosters, 2)
+        for name in ("cluster", "tags", "free_storage", "free_memory", "leaving", "asleep")
+    )
 
 
 def _observe_server(site: Site, loop: Loop, first: Settings, second: Settings | None) -> dict[str, object]:

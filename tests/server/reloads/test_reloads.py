@@ -50,9 +50,10 @@ _NOT_DRAWN: Final = {
 
 
 @pytest.fixture(scope="module")
-def site(tmp_path_factory: pytest.TempPathFactory) -> Site:
-    """Return the certificates and ports that all pairs share."""
-    return Site(tmp_path_factory.mktemp("reloads"))
+def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+    """Provide the certificates and ports that all pairs share."""
+    with closing(Site(tmp_path_factory.mktemp("reloads"))) as site:
+        yield site
 
 
 @pytest.mark.req("CFG-RLD-002", "CFG-RLD-010")
