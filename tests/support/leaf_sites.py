@@ -8,6 +8,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Self
 
+from refjs.support.processes.ports import reserve_port
 from refjs.testing.peer import ServerProcess
 
 
@@ -44,7 +45,8 @@ class Site:
     ) -> None:
         self.name = name
         self.replicas = size
-        ports = stable_ports(3 * size)
+        self._reservations = [reserve_port() for _ in range(3 * size)]  # No other test may take a server's ports.
+        ports: list[int] = [each.getsockname()[1] for each in self._reservations]
         self.leaf_ports = ports[:size]
         routes = ",".join(f'"nats://127.0.0.1:{port}"' for port in ports[size : 2 * size])
         self.servers: list[ServerProcess] = []
@@ -76,6 +78,8 @@ class Site:
         for server in self.servers:
             server.kill()
             server.close()
+        for reservation in self._reservations:
+            reservation.close()
 
     def is_connected(self) -> bool:
         """Return whether every running server has a route to each other running server."""

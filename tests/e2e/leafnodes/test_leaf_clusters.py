@@ -91,8 +91,10 @@ async def check_delivery(clients: list[Client]) -> None:
     bodies = [(client, b"%d %d" % (index, n)) for index, client in enumerate(clients) for n in range(MESSAGES)]
     for client, body in bodies:
         await client.publish(f"{prefix}.x", body)
-    await retry_until(reaches_all, "all messages have arrived")
-    assert all(received[name, body] for name in receivers for _, body in bodies)
+    # A later mark proves nothing for a queue group, because it can go to another member.
+    expected = [(name, body) for name in receivers for _, body in bodies]
+    await until_async(lambda: all(received[key] for key in expected), "all messages have arrived", SECONDS)
+    await retry_until(reaches_all, "any duplicates have arrived")
     assert [key for key, times in received.items() if times > 1] == []
 
 
