@@ -7,11 +7,13 @@ from pathlib import Path
 from typing import Final
 
 from refjs.testing.peer import ServerProcess
+from tests.support.idle import await_idle
 from tests.support.toolchains import nats_command
 
 
 def ask(server: ServerProcess, user: str, line: str, home: Path) -> tuple[int, str]:
     """Return the exit code and the output of one ``nats`` command."""
+    await_idle([server.pid])  # The server may still be removing the last command's connection, or storing its message.
     address = f"{server.host}:{server.port}"
     command = [nats_command(), "--no-context", "-s", f"nats://{address}", "--user", user, "--password", "plain"]
     done = subprocess.run(

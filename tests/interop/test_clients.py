@@ -7,6 +7,7 @@ from typing import Final
 
 import pytest
 
+from refjs.support.processes.ports import reserve_port
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 from tests.interop.cases import NAMES, Case, cases
 from tests.support.toolchains import LANGUAGES, program
@@ -34,10 +35,12 @@ def test_official_client_gets_the_same_results_from_both_servers(
     if (language, name) in _CANNOT:
         pytest.skip(_CANNOT[language, name])
     command, case = program(language), known[name]
-    with RealServer(config=case.config) as server:
-        expected = play(command, case, server)
-    with RefjsServer(config=case.config) as server:
-        seen = play(command, case, server)
+    with reserve_port() as reservation:  # Any outgoing connection could take an ephemeral port during a restart.
+        port = reservation.getsockname()[1]
+        with RealServer(config=case.config, port=port) as server:
+            expected = play(command, case, server)
+        with RefjsServer(config=case.config, port=port) as server:
+            seen = play(command, case, server)
     assert expected[-1] == "done"
     assert seen == expected
 

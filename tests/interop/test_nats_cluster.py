@@ -1,28 +1,32 @@
 """The ``nats`` command shows an operator the same for a cluster of refjs as for a cluster of nats-server."""
 
 import re
-import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import pytest
 
 from refjs.testing.cluster import ClusterProcesses
 from refjs.testing.peer import RealServer, RefjsServer
 from tests.interop.nats_output import ask, without_numbers
+from tests.support.idle import await_idle
+from tests.support.leaf_sites import page
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.interop, pytest.mark.peer]
 
 Pair = tuple[ClusterProcesses, ClusterProcesses]
 
 _CONFIG: Final = """
+http: "127.0.0.1:-1"
 accounts {
   A { jetstream: enabled, users: [{user: ann, password: plain}] }
   SYS { users: [{user: admin, password: plain}] }
 }
 system_account: SYS
 """
+_SETTLE_SECONDS: Final = 60.0
 _LEADERS: Final = re.compile(r"\bn[123]\b\*?|\byes\b| / INTERSECT|(?<=-R\d[FM]-)\w{8}|current=(true |false)")
 """The parts of the output that depend on who leads, and the random parts of Raft group names."""
 
@@ -67,19 +71,49 @@ def _pair(tmp_path: Path) -> Iterator[Pair]:
 
 def _until(cluster: ClusterProcesses, line: str, home: Path, user: str = "admin") -> None:
     """Repeat a command until it succeeds, because a cluster needs time to elect its leader."""
-    for _ in range(100):
-        if ask(cluster.servers["n1"], user, line, home)[0] == 0:
-            return
-        time.sleep(0.2)
-    raise AssertionError(f"{line}: never")
+    until(lambda: ask(cluster.servers["n1"], user, line, home)[0] == 0, line, _SETTLE_SECONDS)
+
+
+def _list_replicas(jsz: dict[str, Any]) -> Iterator[tuple[str, dict[str, Any], list[object]]]:
+    """Yield the name, the Raft group and the progress of each replica on one server."""
+    yield "meta", jsz["meta_cluster"], []
+    for account in jsz.get("account_details", ()):
+        for stream in account.get("stream_detail", ()):
+            yield stream["name"], stream["cluster"], [stream["state"][each] for each in ("last_seq", "consumer_count")]
+            for consumer in stream.get("consumer_detail", ()):
+                yield f"{stream['name']}.{consumer['name']}", consumer["cluster"], []
+
+
+def _is_settled(cluster: ClusterProcesses) -> bool:
+    """Return whether the running replicas of each group have the same running leader, and have caught up with it."""
+    running = {name: server for name, server in cluster.servers.items() if server.running}
+    views: dict[str, dict[str, object]] = {}
+    members: dict[str, set[str]] = {}
+    for name, server in running.items():
+        for asset, group, progress in _list_replicas(page(server, "jsz?consumers=1")):
+            views.setdefault(asset, {})[name] = group.get("leader"), progress
+            if group.get("leader") == name:
+                followers = [each for each in group.get("replicas") or () if each["name"] in running]
+                if not all(each["current"] and not each.get("lag") for each in followers):
+                    return False
+                members[asset] = {name, *(each["name"] for each in followers)}
+    return all(
+        set(view) == members.get(asset) and len(set(map(str, view.values()))) == 1 for asset, view in views.items()
+    )
+
+
+def _await_settled(cluster: ClusterProcesses) -> None:
+    """Wait for elections and replication, and then for the subscriptions of new leaders to cross the routes."""
+    until(lambda: _is_settled(cluster), "all replicas follow their leaders", _SETTLE_SECONDS)
+    await_idle([server.pid for server in cluster.servers.values() if server.running])
 
 
 @pytest.mark.req("CLU-CHG-001", "CLU-CHG-005", "CLU-CHG-006", "CLU-MET-006", "CLU-CHG-010", "EVT-MON-016")
 def test_cluster_admin_commands_give_the_same_output(pair: Pair, tmp_path: Path) -> None:
     """Every command has the same exit code, and reports have the same text apart from leaders and numbers."""
     for user, line in _LINES:
-        if "stream-check" in line:
-            time.sleep(2)  # Followers learn of the last commit with the next heartbeat.
+        for cluster in pair:
+            _await_settled(cluster)
         (code, expected), (ours, seen) = [ask(cluster.servers["n1"], user, line, tmp_path) for cluster in pair]
         assert (line, ours) == (line, code), seen
         if line.split()[1].endswith("-check"):
@@ -97,8 +131,7 @@ def test_peer_remove_removes_a_dead_server(pair: Pair, tmp_path: Path) -> None:
     for cluster in pair:
         cluster.servers["n3"].kill()
         if cluster is pair[0]:  # If n3 was its meta leader, nats-server needs several seconds to elect another.
-            _until(cluster, "server raft step-down --force", tmp_path)
-            time.sleep(2)
+            _await_settled(cluster)
         code, said = ask(cluster.servers["n1"], "admin", "server raft peer-remove n3 --force", tmp_path)
         assert code == 0, said
         _until(cluster, "server check meta --expect=2 --lag-critical=100 --seen-critical=10s", tmp_path)
