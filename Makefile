@@ -8,8 +8,6 @@ JUPYTER := .venv/.jupyter
 PYTHONS := $(PYTHON) python3.15 python3 python
 TESTS := $(BIN)/python -m pytest -n 2 --dist worksteal
 QUICK := tests/core tests/reference tests/explain tests/cli tests/support tests/conform/test_in_process.py::test_every_vector_passes_in_process
-# The tests in tests/reruns.py get a second attempt. In CI, the sixth rerun fails the check.
-RERUNS := --rerun-show-tracebacks $(if $(CI),--max-suite-reruns=5)
 
 .PHONY: help demo test test-more test-all quick lint format types types-all imports interop matrix matrix-check lists bench wheel compiled \
 	determinism nightly search mutants jupyter notebooks package-check image-check readme-check constraints clean
@@ -23,14 +21,14 @@ demo: $(DEMO) ## 1 min | show the server, the simulator and the conformance suit
 	@$(BIN)/refjs demo
 
 test: $(CURRENT) ## 3 min | run the fast tests and one complete run of each area; needs only Python and make
-	@$(TESTS) $(RERUNS) $(if $(TIMES),--times=$(TIMES)) -m fast
+	@$(TESTS) $(if $(TIMES),--times=$(TIMES)) -m fast
 	@echo "These were the fast tests. make test-all also runs the rest."
 
 test-more: $(CURRENT) ## | run the tests that make test leaves out, on the compiled core; needs a C compiler
-	@$(BIN)/python -m tools.compile_core --more $(RERUNS) --durations=20
+	@$(BIN)/python -m tools.compile_core --more --durations=20
 
 test-all: $(CURRENT) ## | run the tests of both test and test-more on the interpreted core; WRITE=1 updates tests/durations.txt
-	@$(TESTS) $(RERUNS) $(if $(WRITE),--write-durations) -m "not slow and not interop"
+	@$(TESTS) $(if $(WRITE),--write-durations) -m "not slow and not interop"
 
 quick: $(CURRENT) ## | run only the tests that need no processes or sockets
 	@HYPOTHESIS_PROFILE=quick REFJS_GROUP_TRACES=12 $(TESTS) -q -m "not long and not slow and not peer" $(QUICK)
@@ -55,7 +53,7 @@ imports: $(CURRENT) ## 1 s | check that packages import only from lower layers
 	@NO_COLOR=1 $(BIN)/lint-imports --no-logo
 
 interop: $(CURRENT) ## | run the official clients and the `nats` command against refjs and nats-server
-	@$(BIN)/python -m pytest $(RERUNS) --times=build/times/interop.txt -m interop tests/interop tests/sim/pictures/test_report.py -rfERs
+	@$(BIN)/python -m pytest --times=build/times/interop.txt -m interop tests/interop tests/sim/pictures/test_report.py -rfEs
 
 matrix: $(CURRENT) ## | write build/matrix.md, which lists the tests that cover each rule
 	@$(BIN)/python -m tools.matrix

@@ -27,7 +27,7 @@ from hypothesis.internal.entropy import deterministic_PRNG
 import refjs.support.terminal
 from refjs.conform.connections.tls_socket import TlsSocket
 from refjs.testing.peer import find_nats_server
-from tests import reruns, selection
+from tests import selection
 from tests.compiled_core import CORE_IS_COMPILED, skip_tests_that_patch_the_core
 from tests.released_server import build_nats_server, numbers_of, release_of
 from tests.support import missing_tools
@@ -99,12 +99,10 @@ def _no_progress_lines(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.hookimpl(tryfirst=True)  # The option -m must see the markers.
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark the comparisons with nats-server, the tests that may be rerun, and the tests of ``make test``."""
+    """Mark the comparisons with nats-server and the tests of ``make test``."""
     for item in items:
         if item.get_closest_marker("peer") is not None and item.nodeid.startswith("tests/differential/"):
             item.add_marker(pytest.mark.long)
-        if reruns.may_rerun(item.nodeid):
-            item.add_marker(pytest.mark.flaky(reruns=1))
     selection.mark_fast_tests(items, selection.read_durations())
 
 
@@ -166,7 +164,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Record that a test has failed, even if a retry passes."""
+    """Record that a test has failed. If all tools are required, a skip for a missing tool is a failure."""
     report = yield
     if TOOLS_REQUIRED and report.skipped and (missing := missing_tools.find_missing_programs(str(report.longrepr))):
         report.outcome, report.longrepr = "failed", f"{missing_tools.reason(*missing)} (all tools are required here)"

@@ -11,7 +11,6 @@ from typing import Final
 import pytest
 
 from setup import core_modules
-from tests import reruns
 from tools import tidy
 from tools.tidy import ROOT, Contracts, Source, sources
 
@@ -211,10 +210,3 @@ def test_lint_rules_see_every_core_package() -> None:
     """The rules above see files from every core package. An empty list of files would pass every rule."""
     packages = {path.parent.name for path in (ROOT / "refjs" / "core").glob("*/__init__.py")}
     assert {"stream", "raft"} < packages <= {Path(source.name).parts[2] for source in CORE}
-
-
-@pytest.mark.parametrize("name", sorted(reruns.NAMES))
-def test_each_test_that_may_be_rerun_exists(name: str) -> None:
-    """A renamed test must not lose its second attempt in silence, and a deleted one leaves the list."""
-    path, _, function = name.partition("::")
-    assert f"def {function or 'test_'}" in (ROOT / path).read_text(encoding="utf-8")

@@ -72,7 +72,7 @@ NEAR: Final = {
 WIDE: Final = ("core", "reference", _PULL_MODEL, _VECTORS)
 """The tests against which the surviving mutants run next."""
 EQUIVALENT: Final = Path(__file__).with_name("equivalent_mutants.txt")
-_MARKS: Final = "not slow and not flaky and not peer"
+_MARKS: Final = "not slow and not peer"
 _OPTIONS: Final = ("-q", "-s", "--assert=plain", "-p", "no:cacheprovider", "-p", "no:xdist", "-m", _MARKS)
 
 
