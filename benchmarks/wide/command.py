@@ -44,7 +44,9 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument("--core", choices=("compiled", "interpreted"), help="measure only this core")
     others = parser.add_mutually_exclusive_group()
     others.add_argument("--write", action="store_true", help="update the benchmark page and the README")
-    others.add_argument("--against", type=Path, metavar="CHECKOUT", help="its compiled core replaces nats-server")
+    others.add_argument(
+        "--against", type=Path, metavar="CHECKOUT", help="its compiled core replaces nats-server, with equal counts"
+    )
     arguments = parser.parse_args()
     if arguments.repetitions < 1:
         parser.error("--repetitions must be at least 1.")
@@ -83,7 +85,8 @@ def main() -> int:
         return found + without_fsync if (row.job.name, row.variant) in _HEADLINES else found
 
     rows = [row for row in list_rows() if arguments.only.search(str(row))]
-    for number, row in enumerate(measure_rows(rows, list_targets, sizes, arguments.repetitions), 1):
+    measured = measure_rows(rows, list_targets, sizes, arguments.repetitions, same_count=arguments.against is not None)
+    for number, row in enumerate(measured, 1):
         print(f"{number}/{len(rows)} {_format_row(row, reference, ours)}", file=sys.stderr, flush=True)
     summary = [_describe_sizes(sizes, arguments.seed), *[_summarize(rows, name, reference) for name in ours]]
     worst_first = sorted(rows, key=lambda row: row.figures.ratio(ours[-1], reference) or 0)

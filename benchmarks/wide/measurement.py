@@ -15,6 +15,9 @@ _RUN_SECONDS: Final = 0.25
 _GROWTH_MIN: Final = 3
 _GROWTH_MAX: Final = 100
 
+type _Rates = dict[str, float]
+"""Operations per second, by the name of the target."""
+
 
 class Variant(NamedTuple):
     """One column of the table."""
@@ -77,9 +80,13 @@ def _describe_servers(row: Row) -> tuple[int, bool]:
 
 
 def measure_rows(
-    rows: Sequence[Row], targets: Callable[[Row], Sequence[Target]], sizes: Sizes, repetitions: int
+    rows: Sequence[Row], targets: Callable[[Row], Sequence[Target]], sizes: Sizes, repetitions: int, *, same_count: bool
 ) -> Iterator[Row]:
-    """Measure each row on its ``targets``, and yield it."""
+    """Measure each row on its ``targets``, and yield it.
+
+    With ``same_count``, all targets do the same number of operations. That suits only targets of similar speed, because
+    refjs and nats-server can differ by a factor of 30.
+    """
     for (replicas, listeners), group in groupby(rows, _describe_servers):
         with ExitStack() as stack:
             sites: dict[Target, Site] = {}
@@ -87,39 +94,51 @@ def measure_rows(
                 for target in targets(row):
                     if target not in sites:
                         sites[target] = stack.enter_context(start_site(target, replicas, listeners=listeners))
-                _measure_row(row, [sites[each] for each in targets(row)], sizes.build_load(row.variant), repetitions)
+                load = sizes.build_load(row.variant)
+                _measure_row(row, [sites[each] for each in targets(row)], load, repetitions, same_count=same_count)
                 yield row
 
 
-def _measure_row(row: Row, sites: Sequence[Site], load: Load, repetitions: int) -> None:
-    turns = [(site, _repeat_job(row.job, site, load)) for site in sites]
-    for _, (site, rates) in product(range(repetitions), turns):
-        if site.target.name not in row.figures.problems:
-            try:
-                row.figures.add(site.target.name, next(rates))
-            except MeasurementError as error:
-                row.figures.problems[site.target.name] = str(error)
+def _measure_row(row: Row, sites: Sequence[Site], load: Load, repetitions: int, *, same_count: bool) -> None:
+    groups = [sites] if same_count else [[site] for site in sites]
+    for _, turn in product(range(repetitions), [_repeat_job(row, group, load) for group in groups]):
+        for name, rate in next(turn).items():
+            row.figures.add(name, rate)
     for site in sites:
         site.delete_streams()
 
 
-def _repeat_job(job: Job, site: Site, load: Load) -> Iterator[float]:
-    run = job.prepare(site, load, job.way)
-    count, rate = _find_count(run, load) if job.has_count else (1, run(1))
+def _repeat_job(row: Row, sites: Sequence[Site], load: Load) -> Iterator[_Rates]:
+    """Yield the rates of each repetition, in which all ``sites`` use one count. A site that has failed is left out."""
+    runs: dict[str, Run] = {}
+
+    def run_on_each_site(count: int) -> _Rates:
+        rates = {}
+        for site in sites:
+            if (name := site.target.name) not in row.figures.problems:
+                try:
+                    if name not in runs:
+                        runs[name] = row.job.prepare(site, load, row.job.way)
+                    rates[name] = runs[name](count)
+                except MeasurementError as error:
+                    row.figures.problems[name] = str(error)
+        return rates
+
+    count, rates = _find_count(run_on_each_site, load) if row.job.has_count else (1, run_on_each_site(1))
     while True:
-        yield rate
-        rate = run(count)
+        yield rates
+        rates = run_on_each_site(count)
 
 
-def _find_count(run: Run, load: Load) -> tuple[int, float]:
-    """Return a count that keeps this server busy for long enough, and its rate. Servers differ by a factor of 30.
+def _find_count(run: Callable[[int], _Rates], load: Load) -> tuple[int, _Rates]:
+    """Return a count that keeps the fastest target busy for long enough, and the rates with that count.
 
     The count grows until the time grows with it, so that a fixed delay or one stall cannot decide the rate.
     """
     count, most, before = 2 * load.clients, load.stored // load.clients * load.clients, inf
-    while True:
-        rate = run(count)
-        seconds = count / rate
+    while rates := run(count):
+        seconds = count / max(rates.values())
         if count >= most or seconds >= max(_RUN_SECONDS / 2, _GROWTH_MIN / 2 * before):
-            return count, rate
+            break
         count, before = min(count * min(max(round(_RUN_SECONDS / seconds), _GROWTH_MIN), _GROWTH_MAX), most), seconds
+    return count, rates
