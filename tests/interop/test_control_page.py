@@ -417,6 +417,21 @@ def test_advance_that_times_out_shows_progress_and_is_sent_once(server: Control,
 
 
 @pytest.mark.interop
+@pytest.mark.usefixtures("server")
+def test_result_of_an_action_stays_although_the_poll_before_it_failed(chromium: Browser) -> None:
+    """The next successful poll removes only the error of the failed one."""
+    chromium.ask(
+        "window.fetch = (real => (url, request) => {"
+        " window.isUp ||= url.endsWith('advance');"
+        " return window.isUp ? real(url, request) : Promise.reject(new Error()) })(fetch)"
+    )
+    expect(chromium, "status", "refjs does not answer")
+    chromium.click("#advance button")
+    chromium.wait_for("document.body.className === ''")
+    expect(chromium, "status", "Advanced")
+
+
+@pytest.mark.interop
 def test_deleting_a_test_server_whose_page_is_open_ends_only_that_server(chromium: Browser) -> None:
     """The page reports it, and the process goes on."""
     with RefjsServer("--testing") as process:

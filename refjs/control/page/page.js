@@ -123,11 +123,15 @@ async function showSelection(event) {
 async function report(place, perform, progress = "") {
   if (state.busy.has(place)) return;
   state.busy.add(place);
-  if (progress) say(progress, false, place);
+  const tell = (message, isError) => {
+    if (place === "status") isStatusTemporary = false; // The next poll would otherwise clear the message.
+    say(message, isError, place);
+  };
+  if (progress) tell(progress, false);
   try {
-    say((await perform()).text.slice(0, LISTED_MAX).join("\n"), false, place);
+    tell((await perform()).text.slice(0, LISTED_MAX).join("\n"), false);
   } catch (error) {
-    say(error.message, true, place);
+    tell(error.message, true);
   }
   state.busy.delete(place);
   byId(place).scrollIntoView({ block: "nearest" });
