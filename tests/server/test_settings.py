@@ -503,4 +503,5 @@ def test_no_setting_reads_a_size_suffix_as_millions_of_seconds(tmp_path: Path, f
             unquoted = describe(key, value)
             assert str(2_000_000 * SECOND) not in unquoted, key
             if str(2_000_000 * SECOND) in describe(key, "2000000"):
-                assert str(120 * SECOND) in unquoted, key
+                assert unquoted == describe(key, "120") != "", key
+                assert describe(key, "2k") == "", key
