@@ -158,7 +158,9 @@ def test_websocket_output_is_split_by_the_limit_of_the_account() -> None:
         client.sendall(frame(BINARY, login + subscribe + b"PUB big 10000\r\n%b\r\nPING\r\n" % bytes(10_000)))
         received = b""
         while not received.endswith(b"PONG\r\n"):
-            received += client.recv(1 << 16)
+            more = client.recv(1 << 16)
+            assert more, "the server has closed the connection"
+            received += more
     assert len(received) > 200_000
     assert b"\x82\x7f" not in received, "a frame has a 64-bit length"
 

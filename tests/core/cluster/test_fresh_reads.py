@@ -36,6 +36,10 @@ def _find_value(client: Client, inbox: bytes) -> bytes:
     return base64.b64decode(json.loads(payload).get("message", {}).get("data", "")) if b"{" in payload else payload
 
 
+def _has_requested_lease(net: ClusterNet) -> bool:
+    return any(isinstance(each, ReplicaNote) and each.topic == Topic.LEASE_REQUEST for _, _, each in net.sent)
+
+
 @pytest.mark.parametrize("seed", range(6))
 def test_leader_that_is_cut_off_never_returns_a_replaced_value(seed: int) -> None:
     """The leader holds a lease at the cut. The followers notice the cut at once, or restart, and elect a successor."""
@@ -48,8 +52,9 @@ def test_leader_that_is_cut_off_never_returns_a_replaced_value(seed: int) -> Non
         net.step(name, PeerLost(ServerId(leader)))
     if seed % 2:
         net.restart(followers[seed // 2 % 2])
-    writer = net.connect(followers[0])
+    writer, deadline = net.connect(followers[0]), net.now + 30 * SECOND
     while "seq" not in (writer.store("S", b"1", timeout=5 * MILLISECOND) or {}):
+        assert net.now < deadline, "the followers have elected no leader"
         net.run(MILLISECOND)
 
     inboxes = []
@@ -67,9 +72,10 @@ def test_steady_reads_wait_for_one_round_trip_only() -> None:
         net.run(10 * MILLISECOND)
         assert _find_value(client, _ask(client)) == b"0"
     net.run(SECOND)
+    assert _has_requested_lease(net)
     net.sent.clear()
     net.run(5 * SECOND)
-    assert not any(isinstance(each, ReplicaNote) and each.topic == Topic.LEASE_REQUEST for _, _, each in net.sent)
+    assert not _has_requested_lease(net)
 
 
 def test_reads_are_answered_if_a_round_trip_outlasts_the_lease() -> None:

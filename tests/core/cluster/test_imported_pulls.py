@@ -62,6 +62,13 @@ def _start_pull(server: str, user: str) -> tuple[ClusterNet, Client, Client, byt
     return net, owner, worker, sid
 
 
+def _list_reply_subjects(net: ClusterNet) -> list[bytes]:
+    """Return the subscriptions on n1 for the replies to single imported requests."""
+    accounts = net.nodes["n1"].broker.accounts.by_name.values()
+    subjects = [each.subject for account in accounts for each in account.subscriptions()]
+    return [each for each in subjects if each.startswith(b"_R_.") and not each.endswith(b".>")]
+
+
 @pytest.mark.req("PRO-ACC-004")
 @pytest.mark.parametrize("ending", ["unsubscribe", "disconnect", "threshold"])
 @pytest.mark.parametrize(("server", "user"), [("n1", "direct"), ("n2", "direct"), ("n2", "chained")])
@@ -94,10 +101,9 @@ def test_imported_pull_keeps_waiting_if_its_client_subscribes_again(user: str) -
     owner.store("s", b"job")
     net.run(10 * MILLISECOND)
     assert moved.take() == [b"job"]
+    assert _list_reply_subjects(net) != []
     net.run(2 * _THRESHOLD + SECOND)
-    for account in net.nodes["n1"].broker.accounts.by_name.values():
-        replies = [each.subject for each in account.subscriptions() if each.subject.startswith(b"_R_.")]
-        assert all(each.endswith(b".>") for each in replies)
+    assert _list_reply_subjects(net) == []
 
 
 @pytest.mark.req("PRO-ACC-004", "LEAF-INT-001")
