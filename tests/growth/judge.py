@@ -33,6 +33,9 @@ _SIZES: Final = Sizes(
     cached_messages=64,
     cached_bytes=2 * BODY_SIZE,
     segment_bytes=32 << 10,
+    segments_per_stream=8,
+    segment_bytes_max=128 << 10,
+    separated_bytes=512,
     disk_block_bytes=1024,
     compressed_block_bytes=2048,
     write_bytes=1024,
@@ -45,10 +48,7 @@ _SIZES: Final = Sizes(
 )
 """The sizes of the storage, which must be well below ``SIZE``."""
 _CONSTANTS: Final = {
-    "refjs.core.stream.message_index._SEPARATED_MAX": 512,
     "refjs.core.replica.stream_log._DELETED_MAX": 4,
-    "refjs.core.storage.segment_usage._SEGMENTS": 8,
-    "refjs.core.storage.segment_usage._SIZE_MAX": 128 << 10,
     "refjs.core.cluster.groups.group._JOURNAL_MAX": 32,
     "refjs.core.jetstream.api.consumer_api.NAMES_PAGE": 16,
     "refjs.core.jetstream.api.paging.NAMES_PAGE": 16,

@@ -38,17 +38,17 @@ _PAUSE_MAX: Final[Nanos] = 100 * MILLISECOND
 _BUSY_PER_PAUSE: Final = 4
 """The ratio of a busy turn's duration to the pause after it."""
 _QUEUE_MAX: Final = 100_000
-_QUEUE_BYTES_MAX: Final = 128 << 20
 
 
 @final
 class Backlog:
     """The budget of the current turn, and the messages that wait for a later turn.
 
-    ``resume`` continues the postponed work. ``on_drop`` reports that the queue is full.
+    ``resume`` continues the postponed work. ``on_drop`` reports that the queue is full, which it is at ``bytes_max``.
     """
 
-    def __init__(self, timers: Timers, resume: Callable[[], None], on_drop: Callable[[], None]) -> None:
+    def __init__(self, timers: Timers, resume: Callable[[], None], on_drop: Callable[[], None], bytes_max: int) -> None:
+        self._bytes_max = bytes_max
         self._busy_since: Nanos = 0
         self._timers = timers
         self._resume = resume
@@ -90,7 +90,7 @@ class Backlog:
         self, subscription: Subscription, message: Message, requester: RequestInfo | None
     ) -> None:
         # A loop that multiplies its messages would otherwise fill the server's memory.
-        if len(self._queue) >= _QUEUE_MAX or self._bytes >= _QUEUE_BYTES_MAX:
+        if len(self._queue) >= _QUEUE_MAX or self._bytes >= self._bytes_max:
             self._on_drop()
             return
         self._queue.append((subscription, message, requester))

@@ -161,7 +161,9 @@ class Engine:
         """Stops the consumers of the streams that this server no longer leads."""
         self.paused: list[LogPause] = []
         """The pauses of the streams whose requests wait."""
-        self.backlog = Backlog(self.timers, self._resume_backlog, self._log_loop_message_drop)
+        self.backlog = Backlog(
+            self.timers, self._resume_backlog, self._log_loop_message_drop, 2 * options.flow.held_bytes
+        )
         self.is_jetstream_ended = False
         """Whether JetStream has shut down although the options enable it."""
         self.flow = FlowControl(options, self.outputs, self.timers)

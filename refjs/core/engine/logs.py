@@ -163,7 +163,7 @@ class LocalLogs(Logs):
         """``accounts`` names the configured accounts, which a repair of the metadata log may need."""
         self._accounts = accounts
         self.sizes = sizes
-        self.disk = as_headroom_disk(disk)
+        self.disk = as_headroom_disk(disk, sizes)
         self.failed_reads = []
         self._alarms = 0
         """The value of ``disk.alarms`` when all streams were last asked to free space."""

@@ -33,8 +33,11 @@ class FlowLimits:
     held_bytes: int = 64 << 20
     """The bytes that the server holds for one route, one leaf node connection, or the open batches of one stream.
 
-    Reads are refused at half of it. Publishes that could not be paused are refused at twice as much.
+    Reads are refused at half of it. Publishes that could not be paused are refused at twice as much, and so are the
+    messages of a loop of imports. A restore fails if its client sends more than this ahead.
     """
+    held_during_login: int = 8 << 20
+    """The bytes that a client or a leaf node may send while its login is pending."""
     imitates_release: bool = False
     """Whether the limits are nats-server's, which closes some clients that still read, and bounds no batch's size."""
 

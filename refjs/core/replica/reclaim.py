@@ -13,7 +13,6 @@ from refjs.core.storage.segments import Segments
 from refjs.core.stream import compaction, paging
 from refjs.core.types.config import Compression
 
-_UNUSED_MIN: Final = 4 << 10
 _TOLERATED_SHARE: Final = 32
 """A stream may leave this fraction of the remaining room unused, because each step waits for several fsyncs."""
 _SPARSE_SHARE: Final = 4
@@ -30,7 +29,6 @@ _STEP_SHARE: Final = 16
 """A step stops copying after this fraction of the disk's margin, which keeps its turn short."""
 _COMPRESSION_MARGIN_SHARE: Final = 4
 """Compression must leave this fraction of the disk's margin free."""
-_COMPRESSION_STEP: Final = 256 << 10
 _COMPRESSION_RATIO: Final = 4
 """The assumed ratio of compression. Copies are not compressed at first, so they can be larger than their segment."""
 
@@ -38,7 +36,7 @@ _COMPRESSION_RATIO: Final = 4
 def has_room_to_compress(disk: HeadroomDisk) -> bool:
     """Return whether the disk has room for a step of compression, without its reserve."""
     return not disk.is_low or disk.free > max(
-        disk.margin // _COMPRESSION_MARGIN_SHARE, min(disk.file_max, _COMPRESSION_STEP)
+        disk.margin // _COMPRESSION_MARGIN_SHARE, min(disk.file_max, disk.sizes.count_bytes_per_step())
     )
 
 
@@ -113,9 +111,9 @@ class Reclaimer:
         if stored > self._retry_at and not self._has_room_for_checkpoint():
             return False  # Each attempt writes index pages, which would use up the remaining room.
         if disk.is_full and not stored:
-            return self._newly_unused >= _UNUSED_MIN
+            return self._newly_unused >= disk.sizes.disk_block_bytes
         tolerated = min(disk.free_bytes_including_reserve, disk.margin) // _TOLERATED_SHARE
-        return self._newly_unused >= max(_UNUSED_MIN, self._checkpoint_size, tolerated)
+        return self._newly_unused >= max(disk.sizes.disk_block_bytes, self._checkpoint_size, tolerated)
 
     def _has_room_for_checkpoint(self) -> bool:
         return (

@@ -39,7 +39,6 @@ from refjs.core.storage.cipher import Cipher
 from refjs.core.storage.disk import Disk, DiskError
 from refjs.core.storage.headroom import as_headroom_disk
 from refjs.core.storage.log import Log
-from refjs.core.storage.segment_usage import scale_segment_size
 from refjs.core.storage.segments import ALL, Segments
 from refjs.core.stream import compaction, paging
 from refjs.core.stream.copied import Copied, PassOver
@@ -126,7 +125,7 @@ class StreamLog(Log[GroupEntry]):
         self._sizes = sizes
         self.is_new = True
         """Whether the stream had no data on disk when the log was opened."""
-        self._headroom = as_headroom_disk(disk)
+        self._headroom = as_headroom_disk(disk, sizes)
         self._reclaimer: Reclaimer | None = None
         self._segments = Segments(self._headroom.disk_for_writes, directory, cipher, sizes)
         self.body_store = StreamBodies(self._segments)
@@ -481,7 +480,7 @@ class StreamLog(Log[GroupEntry]):
     def begin_checkpoint(self) -> None:
         # Each checkpoint starts a file, so the small files are merged first.
         if not self._headroom.is_low and not self._states_due:
-            self._to_empty = self._segments.usage.segments_to_merge()
+            self._to_empty = self._segments.usage.segments_to_merge(self._sizes)
         self._states_due = 0 if self._headroom.is_low else _STATES_KEPT
         self.schedule_maintenance()
 
@@ -556,7 +555,7 @@ class StreamLog(Log[GroupEntry]):
         parts = self.replica.encode_index_parts()
         self._fallback_index, self._checkpoint_index = self._checkpoint_index, segments.next_index
         self._checkpoint_size = sum([len(part) for part in parts])
-        self._segment_min = max(self._sizes.segment_bytes, scale_segment_size(stream.store.bytes))
+        self._segment_min = max(self._sizes.segment_bytes, self._sizes.scale_segment_size(stream.store.bytes))
         self._headroom.reserve_for_checkpoint(self._checkpoint_size)
         segments.roll_segment(*parts, most=most)
         self._checkpoint_config, self._overhead = stream.config, segments.size - self._checkpoint_size

@@ -100,8 +100,7 @@ class CompressedDisk:
         self._disk = disk
         self._cipher = cipher
         self._block = sizes.compressed_block_bytes
-        self._step = max(sizes.write_bytes // 4, 2 * self._block)
-        """The number of bytes to compress in one step, which takes a few milliseconds."""
+        self._step = sizes.count_bytes_per_step()
         self._cached_max = max(sizes.cached_pages // 16, 1)
         self._tables: dict[str, _Table | None] = {}
         """The compressed files, each with its table if the table has been read."""

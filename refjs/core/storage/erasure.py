@@ -6,7 +6,6 @@ finish an interrupted erasure.
 """
 
 from bisect import bisect_right
-from typing import Final
 
 from refjs.core.storage.records import (
     FRAME_SIZE,
@@ -18,9 +17,6 @@ from refjs.core.storage.records import (
 )
 from refjs.core.storage.segments import HEADER_SIZE, Segments
 from refjs.core.storage.write_ahead_log import HEADER_SIZE as LOG_HEADER_SIZE
-
-_GAP_MAX: Final = 1 << 20
-"""The maximum size of the data in one record of zeros."""
 
 
 def erase_unused_records_in_range(segments: Segments, number: int, strays: tuple[int, int], live: list[int]) -> None:
@@ -48,7 +44,7 @@ def erase_unused_records_in_range(segments: Segments, number: int, strays: tuple
         if at <= last - base < until and _record_size_at(data, last - base, salt) >= 0:
             until = min(until, _find_record_end(data, last - base, until, salt))
         if at < until and at <= last - base:
-            patches.append((at, _build_zero_records(until - at, salt_at_offset(salt, at))))
+            patches.append((at, _build_zero_records(until - at, salt_at_offset(salt, at), segments.sizes.write_bytes)))
     changes = [(base + at, zeros) for at, zeros in patches if data[at : at + len(zeros)] != zeros]
     if changes:
         segments.overwrite_segment_ranges(number, changes)
@@ -65,11 +61,11 @@ def _find_record_end(data: bytes, at: int, limit: int, salt: int) -> int:
     return at + size + OVERHEAD if size >= 0 else next_intact_record_offset(data, at + 1, min(limit, len(data)), salt)
 
 
-def _build_zero_records(size: int, salt: int) -> bytes:
-    """Return records of zeros that are ``size`` bytes long in total."""
+def _build_zero_records(size: int, salt: int, part: int) -> bytes:
+    """Return records of zeros that are ``size`` bytes long in total. Each has less than twice ``part`` bytes."""
     records: list[bytes] = []
     while size >= OVERHEAD:
-        data_size = size - OVERHEAD if size < 2 * _GAP_MAX else _GAP_MAX
+        data_size = size - OVERHEAD if size < 2 * part else part
         records.append(encode_record(0, bytes(data_size), salt))
         size, salt = size - data_size - OVERHEAD, salt_at_offset(salt, data_size + OVERHEAD)
     return b"".join(records) + bytes(size)

@@ -11,19 +11,15 @@ from collections.abc import Callable
 from typing import Final, final
 
 from refjs.core.storage.disk import Disk, DiskError, DiskFull, NotAllowed, Unreadable
+from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
 
 RESERVE: Final = "reserve.d/space"
 _UNLIMITED: Final = 1 << 60
-_MARGIN_MAX: Final = 32 << 20
 _MARGIN_SHARE: Final = 8
-_RESERVE_MAX: Final = 256 << 10
-_RESERVE_MIN: Final = 64 << 10
 _RESERVE_SHARE: Final = 32
 """On a small disk, the margin is an eighth of the disk and the reserve is a 32nd."""
-_STEP: Final = _RESERVE_MAX // 2
-"""The bytes that are accepted between two measurements. The reserve covers them if the disk fills meanwhile."""
 _STEP_SHARE: Final = 1024
-"""With plenty of free space, this fraction of it is accepted instead, because measuring would slow large publishes."""
+"""With plenty of free space, this fraction of it is accepted between two measurements, which slow large publishes."""
 _BLOCKS: Final = 8 << 10
 """The space that a write can need in addition to its data, because files and directories grow in whole blocks."""
 _CHECKPOINTS: Final = 3
@@ -37,8 +33,11 @@ class HeadroomDisk:
     If ``disk`` cannot report its free space, it never counts as full and has no reserve.
     """
 
-    def __init__(self, disk: Disk) -> None:
+    def __init__(self, disk: Disk, sizes: Sizes = DEFAULT_SIZES) -> None:
         self.inner = disk
+        self.sizes = sizes
+        self._step = sizes.reserve_bytes // 2
+        """The bytes that are accepted between two measurements. The reserve covers them if the disk fills meanwhile."""
         self._space: Callable[[], tuple[int, int] | None] | None = getattr(disk, "space", None)
         self.is_measured = self._space is not None
         self.free = _UNLIMITED
@@ -55,7 +54,7 @@ class HeadroomDisk:
         """A counter that increases when space becomes low, and each time the remaining space has halved since."""
         self.accepted = 0
         """The bytes of the messages that were accepted in this turn and may not be written yet."""
-        self.credit = _STEP
+        self.credit = self._step
         """The value up to which ``accepted`` may grow without a new measurement."""
         self._reported = 0
         self._alarm_below = _UNLIMITED
@@ -81,13 +80,14 @@ class HeadroomDisk:
             self.free = 0 if self._is_over_quota else self._reported
             self.file_max = total // (2 * _MARGIN_SHARE)
             checkpoints = min(_CHECKPOINTS * self._checkpoint_size, total // 4)
-            self.margin = min(total // _MARGIN_SHARE, _MARGIN_MAX) + checkpoints
-            self._reserve_max = min(max(total // _RESERVE_SHARE, _RESERVE_MIN), _RESERVE_MAX, self.margin)
+            self.margin = min(total // _MARGIN_SHARE, self.sizes.margin_bytes) + checkpoints
+            reserve = self.sizes.reserve_bytes
+            self._reserve_max = min(max(total // _RESERVE_SHARE, reserve // 4), reserve, self.margin)
         # The disk stays full until a little more than the margin is free, so that the state does not flap.
         needed = self.margin + (self.margin // 16 if self.is_full else 0)
         self.is_full = space is not None and self.free <= needed
         self.is_low = self.is_full or self.free < 2 * self.margin + self._refused_size
-        step = _STEP if space is None else max(_STEP, self.free // _STEP_SHARE)
+        step = self._step if space is None else max(self._step, self.free // _STEP_SHARE)
         self.credit = -1 if self.is_full else min(self.accepted + step, self.free - self.margin)
         if not self.is_low:
             self._alarm_below = _UNLIMITED
@@ -235,6 +235,6 @@ class HeadroomDisk:
         return self.inner.list(prefix)
 
 
-def as_headroom_disk(disk: Disk) -> HeadroomDisk:
+def as_headroom_disk(disk: Disk, sizes: Sizes) -> HeadroomDisk:
     """Return ``disk`` as a ``HeadroomDisk``. All logs on one disk must share the same one."""
-    return disk if isinstance(disk, HeadroomDisk) else HeadroomDisk(disk)
+    return disk if isinstance(disk, HeadroomDisk) else HeadroomDisk(disk, sizes)

@@ -8,28 +8,18 @@ from typing import Final, final
 
 from refjs.core.storage.body_store import SEGMENT_SHIFT
 from refjs.core.storage.codec import Reader, Writer
+from refjs.core.types.internal_sizes import Sizes
 
 _SPARSE: Final = 2
 """A segment is worth compacting if the fraction in use is below ``1 / _SPARSE``."""
 _WASTED: Final = 4
 """Reclaiming disk space is worthwhile if the unused bytes exceed ``1 / _WASTED`` of the bytes in use."""
 _UNKNOWN: Final = 1 << 60
-_SMALL: Final = 1 << 20
-"""Segments with fewer bytes in use are merged, because each secure delete starts new ones."""
 _MERGED_MIN: Final = 3
-_TINY: Final = 16 << 10
-"""Segments with fewer bytes in use are merged whatever the size of the other small segments."""
 _ERASING: Final = 0
 """The number of a pseudo-segment whose presence in a checkpoint means that a secure delete may be unfinished."""
 EVERYTHING: Final = (1, (1 << 64) - 1)
 NOTHING: Final = (0, 0)
-_SEGMENTS: Final = 512
-_SIZE_MAX: Final = 64 << 20
-
-
-def scale_segment_size(stream_bytes: int) -> int:
-    """Return the smallest sensible segment for a stream. Every checkpoint lists all segments, so they must be few."""
-    return min(stream_bytes // _SEGMENTS, _SIZE_MAX)
 
 
 @final
@@ -247,7 +237,7 @@ class SegmentUsage:
         """Return the numbers of all segments that are worth compacting."""
         return [number for number, use in self._uses.items() if use.is_sparse()]
 
-    def segments_to_merge(self) -> list[int]:
+    def segments_to_merge(self, sizes: Sizes) -> list[int]:
         """Return the small segments that are worth merging.
 
         A segment is included only if it is not much larger than the smaller ones together. Each message is therefore
@@ -256,7 +246,7 @@ class SegmentUsage:
         chosen, total = list[int](), 0
         candidates = [(use.used, number) for number, use in self._uses.items() if use.size and not use.is_kept]
         for used, number in sorted(candidates):
-            if 0 < used < min(_SMALL, 2 * total + _TINY):
+            if 0 < used < min(sizes.merged_bytes, 2 * total + sizes.always_merged_bytes):
                 chosen.append(number)
                 total += used
         return chosen if len(chosen) >= _MERGED_MIN else []

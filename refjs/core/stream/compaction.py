@@ -15,8 +15,6 @@ from refjs.core.types.message import StoredMessage
 from refjs.core.types.steps import Steps
 from refjs.core.types.units import Seq
 
-_BYTES_PER_MOVE: Final = 8 << 10
-"""A large message counts as one more moved message for each of these bytes."""
 MOVE_WORK: Final = 2
 """The units of work for moving one message."""
 
@@ -48,6 +46,7 @@ def empty_segment(store: MessageStore, segment: int, start: Seq = 0, most: int =
 
 def _move_live_data(store: MessageStore, segment: int, start: Seq, most: int) -> Seq:
     pages, page_cost = store.pages, store.sizes.estimate_page_cost()
+    bytes_per_move = 2 * store.sizes.disk_block_bytes  # A large message counts as several.
     assert pages is not None
     for number in pages.pages_referring_to_segment(segment, start):
         if most <= 0:
@@ -58,7 +57,7 @@ def _move_live_data(store: MessageStore, segment: int, start: Seq, most: int) ->
                 continue
             if most <= 0:
                 return seq
-            most -= 1 + store.get_existing_message(seq).size // _BYTES_PER_MOVE
+            most -= 1 + store.get_existing_message(seq).size // bytes_per_move
             move_body_to_newest_segment(store, seq)
         pages.tighten_segment_bounds(number)
     return 0 if pages.forget_segment(segment, max(most // page_cost, 1)) else max(pages.end, 1)
@@ -66,7 +65,7 @@ def _move_live_data(store: MessageStore, segment: int, start: Seq, most: int) ->
 
 def merge_small_segments(store: MessageStore, usage: SegmentUsage) -> Steps[None]:
     """Empty the small segments, if there are enough of them."""
-    for segment in usage.segments_to_merge():
+    for segment in usage.segments_to_merge(store.sizes):
         start, most = 0, store.sizes.estimate_page_cost() + store.sizes.chunk
         while True:
             start = empty_segment(store, segment, start, most)

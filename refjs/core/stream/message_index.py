@@ -47,8 +47,6 @@ _GROWTH_MAX: Final = 64
 """The factor by which the cache of pages may grow during a restore."""
 _ROWS_PER_SUBJECT: Final = 4
 """The cache may also grow by this many rows for each subject. They need less memory than the subject itself."""
-_SEPARATED_MAX: Final = 8 << 20
-"""The maximum number of bytes of second copies that one checkpoint moves, which limits the cost after a migration."""
 UNKNOWN: Final = -1
 """The value of ``LostPage.present`` if the checkpoint does not say which messages a page has."""
 _FIELDS: Final = 7
@@ -634,7 +632,7 @@ class MessageIndex:
         files.
         """
         self.save_all()
-        left = _SEPARATED_MAX
+        left = self._body_store.sizes.separated_bytes
         for page in self._pages.values():
             if not page.twin or (left > 0 and page.twin >> SEGMENT_SHIFT == page.location >> SEGMENT_SHIFT):
                 left -= page.size

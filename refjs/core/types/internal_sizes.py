@@ -35,6 +35,16 @@ class Sizes:
     Smaller segments would cause too many fsyncs. A restart replays about one segment, which is larger than this only if
     the checkpoint or the stream is large.
     """
+    segments_per_stream: int = 512
+    """The number of segments above which a stream gets larger ones, because every checkpoint lists them all."""
+    segment_bytes_max: int = 64 << 20
+    """The size up to which ``segments_per_stream`` enlarges a segment."""
+    merged_bytes: int = 1 << 20
+    """Segments with fewer bytes in use are merged with similar ones, because each secure delete starts new ones."""
+    always_merged_bytes: int = 16 << 10
+    """Segments with fewer bytes in use are merged whatever the size of the other small segments."""
+    separated_bytes: int = 8 << 20
+    """The bytes of second copies of index pages that one checkpoint moves, which limits the cost after a migration."""
     segment_checkpoints: int = 4
     """A segment grows to this many times the size of its checkpoint, which keeps checkpoint costs low."""
     wasted_bytes: int = 32 << 20
@@ -55,6 +65,11 @@ class Sizes:
 
     A snapshot inside the log file would occupy disk space until the segment made from that file is deleted.
     """
+
+    margin_bytes: int = 32 << 20
+    """The free space that new messages leave on a large disk, for the writes that free space."""
+    reserve_bytes: int = 256 << 10
+    """The size of the reserve file on a large disk. On a small one, the file has at least a quarter of this size."""
 
     disk_block_bytes: int = 4096
     """The size of a read that is not sequential, and the maximum size of a file that holds Raft's term and vote."""
@@ -82,6 +97,14 @@ class Sizes:
     """
     delivery_run: int = 8
     """The number of messages from which a consumer reads them together. Fewer are cheaper to read one by one."""
+
+    def scale_segment_size(self, stream_bytes: int) -> int:
+        """Return the smallest sensible size of a segment for a stream with ``stream_bytes``."""
+        return min(stream_bytes // self.segments_per_stream, self.segment_bytes_max)
+
+    def count_bytes_per_step(self) -> int:
+        """Return how many bytes one step compresses, or encodes or parses for a backup. It takes a few milliseconds."""
+        return max(self.write_bytes // 4, 2 * self.compressed_block_bytes)
 
     def count_messages_per_step(self) -> int:
         """Return how many cached messages one step moves to disk, or how many message IDs it encodes."""

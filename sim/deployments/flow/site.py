@@ -67,7 +67,9 @@ class FlowSite:
         options.domain = "hub" if options.cluster_name == "hub" else "leaf"
         options.sizes = replace(options.sizes, backlog_bytes=self.backlog_bytes)
         options.turn = replace(options.turn, size=self.backlog_bytes)
-        options.flow = FlowLimits(max_pending=self.held_bytes, held_bytes=self.held_bytes)
+        options.flow = FlowLimits(
+            max_pending=self.held_bytes, held_bytes=self.held_bytes, held_during_login=self.held_bytes
+        )
 
     def connect(self, server: SiteServer) -> FlowClient:
         """Return a new client of ``server``."""

@@ -7,6 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from refjs.core.consumer.entries import Acknowledge, Deliver
+from refjs.core.engine.options import FlowLimits
 from refjs.core.jetstream.backups.backup_reader import BackupReader
 from refjs.core.jetstream.backups.backup_writer import BackupWriter
 from refjs.core.replica.entries import CreateConsumer, ForConsumer, GroupCodec
@@ -66,7 +67,7 @@ def test_restore_reproduces_messages_and_consumer_state(
     data = b"".join(iter(writer.encode_next_chunk, b""))
     reader = BackupReader(CONFIG, DEFAULT)
     for at in range(0, len(data), step):
-        reader.add_chunk(data[at : at + step])
+        reader.add_chunk(data[at : at + step], FlowLimits().held_bytes)
         assert reader.take_entries(100 * SECOND) == []
     reader.end()
     assert reader.fault == ""

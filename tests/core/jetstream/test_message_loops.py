@@ -14,7 +14,7 @@ from refjs.core.account.config import (
 )
 from refjs.core.account.subscription import Subscription
 from refjs.core.engine.backlog import SHORT_CHAIN, Backlog
-from refjs.core.engine.options import BrokerOptions
+from refjs.core.engine.options import BrokerOptions, FlowLimits
 from refjs.core.engine.timers import Timers
 from refjs.core.types.message import Message
 from refjs.core.wire import client as wire
@@ -108,7 +108,7 @@ def test_long_republish_chain_is_delayed_but_keeps_message_order(streams: int, *
 def test_full_backlog_drops_further_messages() -> None:
     """The messages that wait for a later turn use at most 128 MiB."""
     drops: list[None] = []
-    backlog = Backlog(Timers(), lambda: None, lambda: drops.append(None))
+    backlog = Backlog(Timers(), lambda: None, lambda: drops.append(None), 2 * FlowLimits().held_bytes)
     subscription, message = Subscription(b"a", sink=lambda _: True), Message(b"a", b"", 0, bytes(1 << 20))
     held = [backlog.queue_if_over_budget(subscription, message, None, SHORT_CHAIN + 1) for _ in range(131)]
     assert (held.count(True), len(drops)) == (130, 2)

@@ -4,6 +4,7 @@ from typing import Final
 
 import pytest
 
+from refjs.core.engine.options import FlowLimits
 from refjs.core.jetstream.backups.backup_reader import BackupReader
 from refjs.core.jetstream.consumers.reply_subjects import parse_ack_subject
 from refjs.core.storage import archive, s2
@@ -129,7 +130,9 @@ def test_backup_with_a_sequence_above_the_maximum_is_rejected() -> None:
     for state, seq in ((near, LAST_COPIED), (far, 1), (near, FAR)):
         reader = BackupReader(StreamConfig(), DEFAULT)
         records = archive.encode_record(b"state.json", 0, 0, 0, state) + archive.encode_record(b"a", 0, seq, 0, b"x")
-        reader.add_chunk(s2.MARK + s2.encode_uncompressed_frame(archive.MAGIC + records + archive.END))
+        reader.add_chunk(
+            s2.MARK + s2.encode_uncompressed_frame(archive.MAGIC + records + archive.END), FlowLimits().held_bytes
+        )
         reader.take_entries(0)
         faults.append(reader.fault)
     assert faults == ["", COPIED_TOO_FAR, COPIED_TOO_FAR]

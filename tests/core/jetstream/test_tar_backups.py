@@ -11,7 +11,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from refjs.core.engine.options import BrokerOptions
+from refjs.core.engine.options import BrokerOptions, FlowLimits
 from refjs.core.jetstream.backups.backup_reader import BackupReader
 from refjs.core.jetstream.backups.seq_set import PAGE, list_ranges
 from refjs.core.storage import archive, s2
@@ -157,7 +157,7 @@ def test_restore_of_many_subjects_reads_each_index_page_about_once(monkeypatch: 
 def test_removals_wait_for_the_end_of_the_upload() -> None:
     """No chunk's reply waits for the removals, which can take longer than a client's timeout for a chunk."""
     reader = BackupReader(StreamConfig(name="S"), DEFAULT)
-    reader.add_chunk(TAR_BACKUP)
+    reader.add_chunk(TAR_BACKUP, FlowLimits().held_bytes)
     assert (reader.take_entries(0), reader.has_work()) == ([], False)
     reader.end()
     assert [type(entry).__name__ for entry in reader.take_entries(0)] == ["RestorePart", *["TrimRange"] * 2]
@@ -267,11 +267,11 @@ def test_highly_compressed_chunk_is_decoded_in_steps() -> None:
     frame = b"\x00" + (len(block) + 4).to_bytes(3, "little") + checksum + block
     head = archive.encode_record(archive.STATE, 0, 0, 0, b"{}") + archive.encode_record_head(b"a", 0, 1, 0, 100 << 20)
     reader = BackupReader(StreamConfig(), DEFAULT)
-    reader.add_chunk(_frame(archive.MAGIC + head) + frame * 50_000)
+    reader.add_chunk(_frame(archive.MAGIC + head) + frame * 50_000, FlowLimits().held_bytes)
     assert (reader.take_entries(0), reader.fault, reader.has_work()) == ([], "", True)
     assert len(reader._decoded) < size
     for _ in range(66):
-        reader.add_chunk(frame * 50_000)
+        reader.add_chunk(frame * 50_000, FlowLimits().held_bytes)
     assert "without waiting for their replies" in reader.fault
 
 

@@ -19,6 +19,7 @@ from refjs.core.storage.body_store import BodyStore
 from refjs.core.stream import message_index, paging
 from refjs.core.stream.message_index import MessageIndex
 from refjs.core.stream.store import MessageStore
+from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.message import StoredMessage
 from tests.core.storage.model.play import play
 from tests.core.storage.model.schedule import READ_OUTAGE, Case, draw_schedule
@@ -127,7 +128,7 @@ def keep_index_copies_together(monkeypatch: pytest.MonkeyPatch) -> None:
         store.pages._write_pages([page for page in store.pages._loaded.values() if page.changes], twice=True)
 
     monkeypatch.setattr(paging, "save_all", save_twice)
-    monkeypatch.setattr(message_index, "_SEPARATED_MAX", 0)
+    monkeypatch.setattr(Sizes, "separated_bytes", property(lambda _: 0, lambda *_: None))
     monkeypatch.setattr(MessageIndex, "_check_twin", lambda *_: None)
     monkeypatch.setattr(StreamBodies, "segments_between", lambda *_: [])
 

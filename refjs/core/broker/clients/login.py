@@ -28,9 +28,8 @@ from refjs.core.wire.operations import Connect, Operation, Violation
 _TIMEOUT: Final = "Authentication Timeout"
 _EXPIRED: Final = "User Authentication Expired"
 _PROTOCOLS: Final = (0, 1)
-_HELD_BYTES: Final = 8 << 20
 _HELD_MAX: Final = 1 << 16
-"""The maximum number of bytes and of operations that the server buffers for a client whose login is pending."""
+"""The maximum number of operations that the server buffers for a client whose login is pending."""
 _SHARED_LISTS_MAX: Final = 64
 
 
@@ -87,7 +86,7 @@ class Logins:
         if connection.held is not None:
             connection.held += operations
             connection.held_size += sum(len(each.body) for each in operations if isinstance(each, Message))
-            if connection.held_size > _HELD_BYTES or len(connection.held) > _HELD_MAX:
+            if connection.held_size > self._engine.options.flow.held_during_login or len(connection.held) > _HELD_MAX:
                 connection.held = []
                 connection.close_with_error(_TIMEOUT)
             return True

@@ -38,7 +38,6 @@ _DUPLICATE: Final = "Duplicate Remote LeafNode Connection"
 _OLD_VERSION_TEXT: Final = "connection rejected since minimum version required is"
 _OF_SYSTEM: Final = (b"$SYS.REQ.", b"$SYS.DEBUG.")
 _OF_OTHER_ACCOUNTS: Final = (b"$SYS.REQ.ACCOUNT.PING.", b"$SYS.REQ.SERVER.PING.")
-_HELD_BYTES: Final = 8 << 20
 _OPERATION_BYTES: Final = 128
 """What a held operation counts for, apart from a message's body."""
 
@@ -186,7 +185,7 @@ class LeafConnections:
     def _hold_operation(self, connection: Connection, operation: LeafOperation) -> None:
         self._held[connection.id].append(operation)
         connection.held_size += _OPERATION_BYTES + (len(operation.body) if isinstance(operation, LeafMessage) else 0)
-        if connection.held_size > _HELD_BYTES:
+        if connection.held_size > self._engine.options.flow.held_during_login:
             self._close_with_error(connection, "Authentication Timeout")
 
     def _handle_operation(self, connection: Connection, operation: LeafOperation) -> None:

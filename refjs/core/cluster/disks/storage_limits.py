@@ -33,8 +33,8 @@ from refjs.core.replica.locations import has_messages
 from refjs.core.types.config import StorageKind
 from refjs.core.types.steps import Steps
 
-_TOLERANCE_MAX: Final = 8 << 20
-"""The most bytes by which a follower may exceed its limit. Below this bound, it may exceed the limit by an eighth.
+_TOLERATED_SHARE: Final = 8
+"""A follower may exceed its limit by this fraction of the limit, or of ``FlowLimits.held_bytes`` if that is less.
 
 A leader exceeds its own limit by the messages in flight. Followers with the same limit must accept these messages too.
 """
@@ -184,7 +184,7 @@ class StorageLimits:
         return GroupMessage(group.name, AppendEntries(message.source, message.target, message.term, 0, 0, 0, []))
 
     def _has_room(self, storage: StorageKind, size: int) -> bool:
-        tolerance = min(self.quota.configured_limit(storage) // 8, _TOLERANCE_MAX)
+        tolerance = min(self.quota.configured_limit(storage), self._logs.flow.held_bytes) // _TOLERATED_SHARE
         return self.quota.configured_limit(storage) < 0 or self.quota.has_room(storage, size - tolerance)
 
     # -- the stream's size on the leader ----------------------------------------------------------------------------

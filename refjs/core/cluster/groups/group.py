@@ -25,7 +25,6 @@ from refjs.core.replica.locations import has_messages
 from refjs.core.replica.replica import Replica
 from refjs.core.storage.disk import DiskError, Unreadable
 from refjs.core.storage.log import Codec, Log
-from refjs.core.storage.segment_usage import scale_segment_size
 from refjs.core.types.internal_sizes import Sizes
 from refjs.core.types.message import StoredMessage
 from refjs.core.types.steps import Steps
@@ -326,7 +325,7 @@ class Group:
         position = raft.peers.index(raft.me) if raft.me in raft.peers else 0
         if self.body_store is not None:
             sizes, checkpoint_size = self.body_store.sizes, self.body_store.checkpoint_size
-            size = min(size, max(self.work.log_bytes // 4, 2 * scale_segment_size(size)))
+            size = min(size, max(self.work.log_bytes // 4, 2 * sizes.scale_segment_size(size)))
             # Consumers and subjects can make the checkpoint of a small stream large. A small checkpoint costs little.
             if checkpoint_size >= sizes.inline_snapshot_bytes:
                 size = max(size, sizes.segment_checkpoints * checkpoint_size)

@@ -344,7 +344,7 @@ class GroupBodies(BodyStore):
     def plan_snapshot(self) -> None:
         """Ask for a snapshot, whatever space it frees. Each snapshot starts files, so small ones are merged first."""
         if not self.gives_back:
-            self.gives_back, self._to_empty = True, self.segments.usage.segments_to_merge()
+            self.gives_back, self._to_empty = True, self.segments.usage.segments_to_merge(self.sizes)
 
     def drain_sparse_segment(self, replica: Replica) -> bool:
         """Move one batch of live messages out of a mostly unused segment file.

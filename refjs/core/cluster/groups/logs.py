@@ -82,7 +82,7 @@ class ClusterLogs(Logs):
         self._began = now
         self._unapplied: list[Entry] = []
         """The meta log entries that were on disk at startup and have not yet been replaced by a snapshot."""
-        self.disk = as_headroom_disk(disk)
+        self.disk = as_headroom_disk(disk, sizes)
         self._convert_and_reencrypt_logs()
         self._disk = self.disk.disk_for_writes
         self._rng = rng

@@ -44,8 +44,6 @@ MESSAGE_OVERHEAD: Final = 64
 _CONSUMER_OVERHEAD: Final = 1 << 10
 _CONSUMERS_MAX: Final = 512 << 20
 """The limit for the size of all consumers, which stay in memory until the end of the restore."""
-_BACKLOG_MAX: Final = 64 << 20
-_STEP_MIN: Final = 4 << 10
 _REMOVALS_PER_STEP: Final = 4096
 _ENTRY_COST: Final = 8
 """A log entry costs about as much as removing this many messages."""
@@ -73,7 +71,7 @@ class BackupReader:
         self._profile = profile
         self._entry_size = sizes.write_bytes
         """The approximate number of message bytes in one log entry. A log entry can be larger."""
-        self._step = max(sizes.write_bytes // 4, _STEP_MIN)
+        self._step = sizes.count_bytes_per_step()
         self._frames = S2Reader(codec)
         self._decoded = bytearray()
         self._archive: ArchiveReader | TarReader | None = None
@@ -89,9 +87,12 @@ class BackupReader:
         self._size = 0
         """The size on disk of the parsed messages that ``take_entries`` has not returned yet."""
 
-    def add_chunk(self, data: bytes) -> None:
-        """Add the next chunk of the backup. Any data after an error or after the end marker is ignored."""
-        if not self.fault and not self._has_ended() and self._frames.add(data) - len(data) > _BACKLOG_MAX:
+    def add_chunk(self, data: bytes, held_max: int) -> None:
+        """Add the next chunk of the backup, unless more than ``held_max`` bytes are still unparsed.
+
+        Any data after an error or after the end marker is ignored.
+        """
+        if not self.fault and not self._has_ended() and self._frames.add(data) - len(data) > held_max:
             self.fault = "too many chunks were sent without waiting for their replies"
 
     def _has_ended(self) -> bool:

@@ -25,7 +25,6 @@ from refjs.core.types.records import StreamState
 from refjs.core.types.steps import Steps, finish
 from refjs.core.types.units import Nanos, Seq
 
-_PIECE: Final = 1 << 18
 _RUN: Final = 256
 _RUN_MIN: Final = 8
 
@@ -53,7 +52,7 @@ class BackupWriter:
         self.consumer_steps = self._encode_consumers(replica, kept, now)
         """The encoding of the consumers, which must be finished before the replica changes."""
         self._marked = False
-        self.piece = _PIECE
+        self.piece = self._store.sizes.count_bytes_per_step()
         """The approximate number of bytes that each call to ``encode_next_chunk`` encodes, before compression.
 
         A piece can be larger by one message.

@@ -150,7 +150,7 @@ class Restore:
             self._received += len(body)
             self._replies.append(reply)
             if self._refused is None:
-                self._backup.add_chunk(body)
+                self._backup.add_chunk(body, self._engine.options.flow.held_bytes)
             self._store_next_entries(self._engine.now)
         else:
             self._stop_receiving_chunks()
