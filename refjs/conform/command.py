@@ -445,7 +445,7 @@ def _detect_release_and_levels(args: argparse.Namespace, excused: Mapping[str, s
     if not (args.file or args.vector or args.requirement):
         return detect_server_levels(args.url, args.start, release, args.level, excused)
     if release is not None and not args.level:
-        return Survey(corpus.ReleaseBehaviour("", release, frozenset({"jetstream"})), frozenset())
+        return Survey(corpus.Profile("", release, frozenset({"jetstream"})), frozenset())
     with open_target_server(args.url, args.start) as (connect, _):
         survey = Survey(probe_version_and_features(connect, release), frozenset(args.level))
     if args.level and "jetstream" not in survey.profile.features:
