@@ -5,6 +5,8 @@ from typing import Any
 
 import pytest
 
+from refjs.core.cluster.groups.logs import META
+from refjs.core.cluster.routes.messages import GroupMessage
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.core.wire import client as wire
 from refjs.core.wire import headers
@@ -155,3 +157,24 @@ def test_source_copies_no_message_of_a_restored_origin_again(release: str, resto
     client.send(wire.pub(b"O", b"") * 3)
     server.advance(20 * SECOND)
     assert _get_info(client, "S")["state"]["messages"] == count + 3
+
+
+@pytest.mark.req("STR-SEQ-003")
+@pytest.mark.parametrize(("before", "after"), [(100, -1), (-1, 100)], ids=["raised", "lowered"])
+def test_new_leader_with_old_metadata_checks_messages_against_the_updated_max_bytes(before: int, after: int) -> None:
+    """The update has reached the new leader through the stream's log only."""
+    net, config = cluster(), {"name": "S", "subjects": ["s"], "num_replicas": 3}
+    client = net.connect(net.leader())
+    client.api("STREAM.CREATE.S", config | {"max_bytes": before})
+    client.store("s")
+    net.crown(net.leader(), "/S-")
+    lagging = net.followers()[0]
+    net.loses = lambda _, target, sent: target == lagging and isinstance(sent, GroupMessage) and sent.group == META
+    assert "error" not in client.api("STREAM.UPDATE.S", config | {"max_bytes": after})
+    net.crown(lagging, "/S-")
+    net.run(100 * MILLISECOND)
+
+    ack = client.store("s", bytes(200))
+
+    assert ack.get("error", {}).get("err_code") == (10054 if after > 0 else None)
+    assert client.api("STREAM.INFO.S")["state"]["first_seq"] == 1

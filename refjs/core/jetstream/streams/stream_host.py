@@ -137,7 +137,7 @@ class StreamHost(ServedStream):
         self._rollups = RollupPurges(self)
         self._last_timestamp: Nanos = 0
         self._limiting = config
-        """The latest configuration in the metadata, whose ``max_bytes`` holds for new proposals."""
+        """The latest configuration that the leader has applied or proposed. Its ``max_bytes`` holds for proposals."""
         self.expiry = ExpiryTimer(self)
         self._background = BackgroundWork(self)
         self._checkpoints = CheckpointTimer(engine, lambda: self.log)
@@ -265,8 +265,10 @@ class StreamHost(ServedStream):
     def _propose_config_if_stale(self, *, pauses: bool = False) -> None:
         """Propose the latest stream configuration from the metadata log if the replica has an older revision."""
         if self.replica.revision < self.assignment.revision:
+            self._limiting = decode_stream_config(self.assignment.config)
             self._propose_entry(make_adopt_entry(self.assignment, self.timestamp()), None, pauses=pauses)
         else:
+            self._limiting = self.replica.stream.config  # This server's metadata can lag behind the stream's log.
             self._pending_answers.send_or_discard_queued(leading=self.leading)
 
     def stop_serving(self) -> None:
@@ -323,7 +325,7 @@ class StreamHost(ServedStream):
 
     def apply_assignment(self, assignment: AssignStream, reply: Subject, kind: str) -> None:
         """Handle a new assignment, which results from a stream update or a repeated create request (STR-CRT-003)."""
-        self.assignment, self._limiting = assignment, decode_stream_config(assignment.config)
+        self.assignment = assignment
         if kind:
             self._pending_answers.queue_update_response(reply, kind)
         else:
