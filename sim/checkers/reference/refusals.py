@@ -13,6 +13,7 @@ from refjs.core.errors import table
 from refjs.core.jetstream.api.account_streams import AccountStreams
 from refjs.core.types import config as core
 from refjs.core.types.units import Nanos
+from refjs.reference import counters
 from refjs.reference.atomic_batch import AtomicBatches, check_commit
 from refjs.reference.config import ConsumerConfig, StreamConfig
 from refjs.reference.errors import CONSUMER_NOT_FOUND, ApiError
@@ -96,20 +97,34 @@ def has_limits(engine: Engine, streams: AccountStreams) -> bool:
     return is_limited or engine.options.bounds != JetStreamBounds() or engine.logs.disk.is_low
 
 
-def is_publish_refused(replay: Replay, batch: list[Request], now: Nanos) -> bool:
-    """Return whether the reference refuses the last message of ``batch``. The others belong to its atomic batch."""
+def is_publish_refused(replay: Replay, batch: list[Request], now: Nanos, update: StreamConfig | None) -> bool:
+    """Return whether the reference refuses the last message of ``batch``. The others belong to its atomic batch.
+
+    ``update`` is a configuration that is not applied yet, but would precede the message in the log.
+    """
     stream, js = replay.stream, _wrap_model(replay, now)
     messages = [convert_message(stream.last_seq + 1, each.at, each.message) for each in batch]
     messages = [each for each in messages[:-1] if stream.config.captures(each.subject)] + messages[-1:]
     *earlier, last = [replace(each, subject=stream.config.transform(each.subject)) for each in messages]
     last = replace(last, timestamp=now)
-    if stream.config.discard == "old" and 0 < stream.config.max_bytes < last.stored_size(stream.config.storage):
-        return True  # Unlike nats-server and the reference, refjs does not remove every other message (STR-SEQ-003).
+    if _exceeds_max_bytes(stream, stream.config, last) or (update and _exceeds_max_bytes(stream, update, last)):
+        return True
     if not last.header("Nats-Batch-Id"):
         return isinstance(stream.publish(last, has_interest=js.has_interest(last.subject)), ApiError)
     batches = AtomicBatches()
     whole: list[Message] | ApiError = [batches.receive(stream, each) for each in (*earlier, last)][-1]
     return isinstance(whole, ApiError) or check_commit(stream, [replace(m, timestamp=now) for m in whole]) is not None
+
+
+def _exceeds_max_bytes(stream: Stream, config: StreamConfig, message: Message) -> bool:
+    """Return whether refjs refuses a message for which the reference would remove every other one (STR-SEQ-003)."""
+    if config.discard != "old" or config.max_bytes <= 0:
+        return False
+    last = stream.find_last(message.subject)
+    is_invalid = counters.check_increment(config, message) or counters.check_total(config, last)
+    if message.header("Nats-Incr") and not is_invalid:
+        message = counters.add_increment(message, last)
+    return config.max_bytes < message.stored_size(config.storage)
 
 
 def is_stream_request_refused(replay: Replay, words: str, names: list[str], body: bytes, now: Nanos) -> bool:

@@ -10,8 +10,11 @@ from refjs.core.errors import table
 from refjs.core.jetstream.api.account_streams import AccountStreams
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.types.message import Message
+from refjs.core.types.plain import decode_stream_config
 from refjs.core.wire import headers
+from refjs.reference.config import StreamConfig
 from sim.checkers.reference import refusals, responses
+from sim.checkers.reference.conversion import convert_stream_config
 from sim.checkers.reference.model import (
     CONSUMER_INFO,
     GET,
@@ -147,12 +150,22 @@ class ResponseJudge:
             term.refused.remove(code)
         elif not self._is_excused(streams, code) and not streams.hosts[name].log.is_overloaded:
             batch, now = self.requests.list_batch_up_to(request), self._broker.engine.now
-            self._conclude_refusal(term, request.message, error, is_due=refusals.is_publish_refused(replay, batch, now))
+            is_too_large = code == table.STREAM_MESSAGE_EXCEEDS_MAXIMUM.code
+            update = _find_unapplied_config(streams.hosts[name]) if is_too_large else None
+            is_due = refusals.is_publish_refused(replay, batch, now, update)
+            self._conclude_refusal(term, request.message, error, is_due=is_due)
 
     def _conclude_refusal(self, term: Term, asked: Message, error: dict[str, Any], *, is_due: bool) -> None:
         self._record(term, REFUSAL, _compare_refusal(asked, error, is_due=is_due))
         if not is_due:  # The model has carried the request out.
             term.replay = None
+
+
+def _find_unapplied_config(host: StreamHost) -> StreamConfig | None:
+    """Return the configuration of an update that the metadata log has committed, unless the replica has it too."""
+    if host.assignment.revision <= host.replica.revision:
+        return None
+    return convert_stream_config(decode_stream_config(host.assignment.config))
 
 
 def _compare_refusal(asked: Message, error: dict[str, Any], *, is_due: bool) -> list[Compared]:

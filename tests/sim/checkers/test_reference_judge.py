@@ -204,6 +204,18 @@ def test_message_that_an_interest_stream_keeps_without_a_consumer_is_found() -> 
     assert "result of Publish" in judged.list_differences()
 
 
+def test_refusal_of_a_counter_total_above_max_bytes_raises_no_alarm() -> None:
+    """The increment fits into the stream, but the message with the total does not."""
+    judged = Judged()
+    config = {"name": "T", "subjects": ["t"], "allow_msg_counter": True, "max_bytes": 65}
+    request(judged.server, b"$JS.API.STREAM.CREATE.T", config)
+    judged.client.receive()
+    judged.client.send(wire.hpub(b"t", headers.build(b"", [(b"Nats-Incr", b"1")]), b"", b"i"))
+
+    assert b"10054" in judged.client.receive()
+    assert judged.list_differences() == []
+
+
 def judge_plan(plan: Plan) -> Verdict:
     """Return the verdict of P17 on a plan of ``fuzz``."""
     return next(each for each in run(scenario_named("fuzz"), 1, plan).result.verdicts if each.property_id == "P17")
