@@ -32,7 +32,7 @@ from refjs.core.types.rng import Rng
 from refjs.core.types.units import Nanos
 from sim.checkers.online.durable_replies import DurableReplies
 from sim.checkers.online.leaks import record_file_and_object_leaks
-from sim.checkers.online.replica_audit import Auditor, Promises, Store, required_durable_state
+from sim.checkers.online.replica_audit import Auditor, Promises, Store, open_stream_copy, required_durable_state
 from sim.checkers.reference.judge import ReferenceJudge
 from sim.deployments import final_state
 from sim.deployments.configuration import Configuration
@@ -88,9 +88,10 @@ class _Machine(Machine[Event]):
         self.configuration.defers_fsync = not self._sync_always or self._server.disk.is_lax
         options = self.configuration.build_broker_options(self.configuration.build_server_options(self._server.name))
         options.resumes_copying_slowly = self.profiles[self._server.name].resumes_copying_slowly
+        files = self._server.disk.files("streams/") if self._auditor.is_on else {}
         self.broker = Broker(options, now=now, seed=self._rng.next64(), disk=self._store.disk, keys=self._store.keys)
         if self._auditor.is_on:
-            self.judge.watch(self.broker)
+            self.judge.watch(self.broker, lambda host: open_stream_copy(files, self._store.keys, host))
 
     def step(self, event: Event, now: Nanos) -> None:
         assert self.broker is not None

@@ -214,12 +214,14 @@ def _recover_from_files(store: Store, host: StreamHost, *, durable: bool) -> Rep
 
     If ``durable`` is true, recovery uses only the data that has been fsynced.
     """
-    copy, live = (
-        copy_to_memory_disk(store.disk.files(f"streams/{host.assignment.group}", durable=durable)),
-        host.replica,
-    )
-    files = StreamFiles(copy, store.keys, host.assignment, sizes=live.sizes)
-    return files.open(live.stream.config, live.profile, set).replica
+    return open_stream_copy(store.disk.files(f"streams/{host.assignment.group}", durable=durable), store.keys, host)
+
+
+def open_stream_copy(files: Mapping[str, bytes], keys: Keyring, host: StreamHost) -> Replica:
+    """Return the replica of ``host`` that a standalone server would recover from ``files``."""
+    live = host.replica
+    copy = StreamFiles(copy_to_memory_disk(files), keys, host.assignment, sizes=live.sizes)
+    return copy.open(live.stream.config, live.profile, set).replica
 
 
 def _rebuild_from_log(body_store: GroupBodies, found: Recovered, live: Replica, upto: int) -> Replica:

@@ -5,7 +5,7 @@ the followers and each restarted server to that leader.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from typing import Final, final
 
@@ -14,8 +14,10 @@ from refjs.core.consumer.consumer import Applied
 from refjs.core.engine.observer import Change
 from refjs.core.jetstream.streams.stream_host import StreamHost
 from refjs.core.replica.entries import Adopt, CreateConsumer, ForConsumer, GroupEntry
+from refjs.core.replica.replica import Replica
 from refjs.core.storage.body_store import LostBodyError, UnreadableMessage
 from refjs.core.stream.copied import Unexpected
+from refjs.core.types.config import StorageKind
 from refjs.core.types.message import LostMessage, Message
 from refjs.core.types.units import SECOND, Nanos, Seq
 from sim.checkers.online.replica_audit import Auditor
@@ -56,8 +58,12 @@ class ReferenceJudge:
         self._broker: Broker
         self._responses: ResponseJudge
 
-    def watch(self, broker: Broker) -> None:
-        """Follow the server's new process."""
+    def watch(self, broker: Broker, recover: Callable[[StreamHost], Replica] | None = None) -> None:
+        """Follow the server's new process.
+
+        A standalone server applies new entries, such as an expiry, before it can be watched. ``recover`` returns a
+        stream as it was before these entries.
+        """
         for term in self._terms.values():
             if term.replay is not None and term.started is not None:  # The server has stopped in the middle of it.
                 with suppress(UnmodelledError, *_READ_ERRORS):
@@ -66,6 +72,11 @@ class ReferenceJudge:
         self._broker, self._terms, self._stalled = broker, {}, set()
         self._responses = ResponseJudge(broker, self._disk, self._find_term, self._record_differences)
         broker.engine.on_entry_applied, broker.engine.router.witness = self._follow_entry, self
+        for group in list(self._removed_together):
+            host = self._find_host(group)
+            is_on_disk = host is not None and host.replica.stream.config.storage is StorageKind.FILE
+            if recover is not None and host is not None and is_on_disk and not host.log.fault and can_read(self._disk):
+                self._record_differences(group, 0, self._compare_interrupted_entries(group, recover(host)))
         self.start_models(broker)
 
     def start_models(self, broker: Broker) -> None:
@@ -129,7 +140,7 @@ class ReferenceJudge:
             self._responses.requests.doubt_batches()
         if term.replay is None and not term.obstacle and may_start and not (host.pause.is_on and host.pause.applies):
             self._start_model(term, host)
-            term.record(self._compare_interrupted_entries(term, host))
+            self._judge_interrupted_entries(term, host)
         return term
 
     def _start_model(self, term: Term, host: StreamHost) -> None:
@@ -147,18 +158,22 @@ class ReferenceJudge:
             except _READ_ERRORS:
                 term.obstacle = _UNREADABLE
 
-    def _compare_interrupted_entries(self, term: Term, host: StreamHost) -> Iterator[Compared]:
-        """Yield each entry that has happened in part. Forget those that a power failure has undone."""
-        removals = self._removed_together.pop(term.group, [])
+    def _judge_interrupted_entries(self, term: Term, host: StreamHost) -> None:
         if term.replay is None or len(host.assignment.peers) > 1 or not can_read(self._disk):
-            return
-        held, last_seq = {each.seq for each in term.replay.stream.messages}, term.replay.stream.last_seq
+            self._removed_together.pop(term.group, None)
+        else:
+            term.record(self._compare_interrupted_entries(term.group, host.replica))
+
+    def _compare_interrupted_entries(self, group: str, replica: Replica) -> Iterator[Compared]:
+        """Yield each entry that has happened in part. Forget those that a power failure has undone."""
+        removals, store = self._removed_together.pop(group, []), replica.stream.store
+        held, last_seq = {each.seq for each in store.messages()} if removals else set[Seq](), store.last_seq
         for seqs in removals:
             gone, left = [seq for seq in seqs if seq not in held and seq <= last_seq], held.intersection(seqs)
             if gone and left:
                 yield "entry before a restart", f"removed {gone}, but not {sorted(left)}", "all or nothing"
             elif gone:
-                self._removed_together[term.group].append(seqs)
+                self._removed_together[group].append(seqs)
 
     # -- entries --------------------------------------------------------------------------------------------------
 
