@@ -49,7 +49,8 @@ def check_leader_append_only(evidence: Evidence) -> Verdict:
 
 
 def _format_truncation_violation(cut: CutBack, expected: str) -> Finding:
-    actual = f"it truncated its log to index {cut.index}"
+    cause = "a leader told it to truncate" if cut.refused else "it truncated"
+    actual = f"{cause} its log to index {cut.index}"
     return format_violation(cut.at, f"log update on {cut.server} in {cut.group}", expected=expected, actual=actual)
 
 

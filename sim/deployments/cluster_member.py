@@ -356,6 +356,7 @@ class Member(Machine[MemberEvent]):
             seen = self._seen.get(group.name)
             if seen is None or seen.raft is not group.raft:
                 seen = self._observe_new_group(group.name, seen)
+            observer.record_contradiction(seen, group.raft, group.contradicted_index)
             if group.is_paused:  # The replica may be in the middle of an entry, so only Raft can be judged.
                 observer.record_changes(seen, group.raft)
                 continue

@@ -93,6 +93,7 @@ class Seen:
         "chain",
         "commit",
         "committed",
+        "contradicted",
         "due",
         "durable",
         "group",
@@ -118,6 +119,7 @@ class Seen:
         self.term = 0  # the highest term in which the server has voted
         self.commit = 0
         self.committed = 0  # the highest index in the server's log that it knows to be committed
+        self.contradicted = 0  # the committed entry that the server refuses to replace
         self.applied = 0
         self.base = 0  # the index of the server's latest snapshot
         self.noted = 0
@@ -266,6 +268,15 @@ class RaftObserver:
                 where = self._history.now, seen.server, seen.name, state.applied
                 self._history.add(Unequal(*where, "members", str(known), str(in_snapshot)))
         return state.applied in snapshots
+
+    def record_contradiction(self, seen: Seen, raft: Raft, index: int) -> None:
+        """Record that a leader contradicts the server's committed entry at ``index``, unless ``index`` is 0.
+
+        The server repairs its replica, so the run might otherwise show no trace of a bug in Raft.
+        """
+        if index and index != seen.contradicted:
+            self._history.add(CutBack(self._history.now, seen.server, seen.name, index - 1, raft.commit, refused=True))
+        seen.contradicted = index
 
     def record_member_left(self, seen: Seen) -> None:
         """Record that a server has left a group. If the server rejoins, it is treated as a new, empty member."""

@@ -626,7 +626,8 @@ class Elected(msgspec.Struct, frozen=True, tag="elected", omit_defaults=True):
 class CutBack(msgspec.Struct, frozen=True, tag="cut back", omit_defaults=True):
     """A server truncated its Raft log after ``index``. ``committed`` is its commit index before the truncation.
 
-    ``leading`` is the server's term if the server was the leader throughout the truncation, and 0 otherwise.
+    ``leading`` is the server's term if the server was the leader throughout the truncation, and 0 otherwise. With
+    ``refused``, a leader demanded the truncation, but the server kept its log.
     """
 
     at: Nanos
@@ -635,6 +636,7 @@ class CutBack(msgspec.Struct, frozen=True, tag="cut back", omit_defaults=True):
     index: int
     committed: int
     leading: int = 0
+    refused: bool = False
 
 
 @final

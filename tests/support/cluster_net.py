@@ -16,7 +16,7 @@ from refjs.core.account.external_services import ExternalServices
 from refjs.core.cluster.groups.logs import META
 from refjs.core.cluster.node import Node
 from refjs.core.cluster.options import ClusterOptions
-from refjs.core.cluster.routes.events import PeerFound, PeerReceived
+from refjs.core.cluster.routes.events import NodeEffect, PeerFound, PeerReceived
 from refjs.core.cluster.routes.messages import GroupMessage, PeerMessage
 from refjs.core.engine.events import (
     ConnectionClosed,
@@ -31,6 +31,7 @@ from refjs.core.storage.cipher import Keyring, NoKeys
 from refjs.core.storage.disk import Disk
 from refjs.core.stream.store import MessageStore
 from refjs.core.types.internal_sizes import DEFAULT_SIZES, Sizes
+from refjs.core.types.log_line import LogLine
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import SECOND, ConnId, Nanos, ServerId
 from refjs.core.wire import client as wire
@@ -200,6 +201,8 @@ class ClusterNet(VirtualCluster):
         self.failing: dict[str, Disk] = {}
         """The disks that starting servers use instead of their own."""
         self.sent: list[tuple[str, str, PeerMessage]] = []
+        self.expects_contradictions = False
+        """Whether a leader may contradict a committed entry. The servers survive that, so it could hide a bug."""
         self._rng = Rng(seed)
         self._rules = rules or RaftRules()
         self._compact_entries = compact_entries
@@ -248,6 +251,11 @@ class ClusterNet(VirtualCluster):
                 self.step(other, PeerFound(ServerId(name)))
                 self.step(name, PeerFound(ServerId(other)))
         return node
+
+    def _perform_effect(self, name: str, effect: NodeEffect) -> None:
+        if isinstance(effect, LogLine) and "contradicts the committed entry" in effect.text:
+            assert self.expects_contradictions, f"committed entries must never be truncated: {effect.text}"
+        super()._perform_effect(name, effect)
 
     def join(self) -> str:
         """Start a server under the next free name, and return the name. The server waits to be added to the cluster."""

@@ -106,6 +106,24 @@ def _take_entries(state: State, message: AppendEntries) -> None:
         state.write(entry)
 
 
+def find_contradicted_commit(state: State, message: AppendEntries) -> int:
+    """Return the index of the first committed entry that differs from an entry that ``on_append`` would accept, or 0.
+
+    Raft rules this out, unless other servers have lost durable data without noticing it.
+    """
+    memory_log = state.memory_log
+    if message.prev_index >= state.commit or message.term < state.term:
+        return 0
+    if message.term == state.term and state.role is Role.LEADER:
+        return 0
+    if memory_log.base_index <= message.prev_index and memory_log.term_at(message.prev_index) != message.prev_term:
+        return 0
+    for entry in message.entries:
+        if memory_log.base_index <= entry.index <= state.commit and memory_log.term_at(entry.index) != entry.term:
+            return entry.index
+    return 0
+
+
 def on_snapshot(state: State, message: InstallSnapshot) -> None:
     """Handle a snapshot chunk, which the leader sends if it has compacted entries that this follower needs."""
     snapshot = message.snapshot

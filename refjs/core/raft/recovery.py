@@ -7,7 +7,7 @@ knows something that Raft cannot know, and their docstrings state that condition
 from refjs.core.raft.durable_state import NOBODY, UNTIL_CAUGHT_UP, HardState
 from refjs.core.raft.follower import regain_vote
 from refjs.core.raft.leader import advance_commit
-from refjs.core.raft.messages import Entry, EntryKind, Members, Peers, Snapshot, SnapshotHeld
+from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, Members, Peers, Snapshot, SnapshotHeld
 from refjs.core.raft.node import Raft, halt_on_disk_error
 from refjs.core.raft.state import Role
 from refjs.core.storage.disk import DiskError
@@ -24,6 +24,21 @@ def request_snapshot(raft: Raft, now: Nanos) -> None:
     state.now, state.renewing = now, True
     if state.leader and state.role is Role.FOLLOWER and not raft.halted:
         state.send(SnapshotHeld(raft.me, state.leader, state.term, 0, 0))
+
+
+def follow_without_appending(raft: Raft, message: AppendEntries, now: Nanos) -> None:
+    """Accept the sender as leader, but discard its entries, because they contradict a committed entry.
+
+    The leader gets no reply, because it would answer any reply by sending the same entries again at once.
+    """
+    state = raft.state
+    if raft.halted:
+        return
+    state.now = state.heard_at = now
+    try:
+        state.follow(message.term, message.source)
+    except DiskError as error:
+        halt_on_disk_error(raft, error)
 
 
 def recover_as_sole_member(raft: Raft, data: bytes, now: Nanos, salvaged: Snapshot | None = None) -> None:

@@ -8,6 +8,7 @@ import pytest
 
 from refjs.core.raft.state import Role
 from refjs.core.types.units import SECOND, ServerId
+from sim.checkers.catalogue import check_history
 from sim.checkers.evidence import collect
 from sim.checkers.verdict import Kind
 from sim.commands.plan_commands import run_plan
@@ -309,6 +310,14 @@ FOUND = sorted(Path(__file__).with_name("found").glob("*.yaml"))
 def test_plans_that_once_failed_in_exploration_now_pass(path: Path) -> None:
     """Each plan is a shrunk failure. Its first line says what was wrong with the core or with a checker."""
     assert run_plan(load_plan(path)).result.kind in {Kind.OK, Kind.ALLOWED_LOSS}
+
+
+def test_contradiction_that_a_follower_survives_still_violates_r7() -> None:
+    """The scenario skips R7 only because the plan's faults are not survivable."""
+    done = run_plan(load_plan(Path(__file__).with_name("found") / "leader_contradicts_a_committed_entry.yaml"))
+
+    (verdict,) = check_history(done.history, properties=["R7"]).verdicts
+    assert "a leader told it to truncate its log" in verdict.findings[0]
 
 
 @pytest.mark.req("CLU-RD-006")

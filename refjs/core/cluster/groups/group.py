@@ -49,6 +49,7 @@ class Group:
         "body_store",
         "catch_up",
         "committed",
+        "contradicted_index",
         "dropped",
         "erased",
         "erasure_replies",
@@ -134,6 +135,8 @@ class Group:
         """The callbacks that tell this leader's clients that those messages are overwritten."""
         self.state_health = ReplicaHealth.WHOLE
         """The health of the stored state, ignoring the log: ``WHOLE``, ``INCOMPLETE`` or ``BROKEN``."""
+        self.contradicted_index = 0
+        """The committed entry that a leader has contradicted, or 0. A snapshot resets it."""
         self.is_damage_logged = False
         """Whether the server has logged damage to this replica but has not yet logged its repair."""
         self.is_paused = False
@@ -251,6 +254,7 @@ class Group:
         if snapshot is None:
             return None
         self.state_health, self.erased, self.erasure_replies = ReplicaHealth.WHOLE, [], []
+        self.contradicted_index = 0
         return snapshot.data
 
     def compact_to_index_snapshot(self, replica: Replica, past_max: int) -> bytes:

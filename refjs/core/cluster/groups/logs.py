@@ -28,9 +28,10 @@ from refjs.core.engine.timers import Timers
 from refjs.core.raft.config import RaftConfig
 from refjs.core.raft.durable_state import DiskStore
 from refjs.core.raft.election_hints import campaign_now, campaign_soon
+from refjs.core.raft.follower import find_contradicted_commit
 from refjs.core.raft.messages import AppendEntries, Entry, EntryKind, InstallSnapshot, Message
 from refjs.core.raft.node import Raft
-from refjs.core.raft.recovery import await_leader
+from refjs.core.raft.recovery import await_leader, follow_without_appending
 from refjs.core.replica.damaged_state import drop_lost_references
 from refjs.core.replica.entries import Adopt, GroupCodec, GroupEntry
 from refjs.core.replica.metadata_entries import AssignStream, MetadataCodec, MetaEntry
@@ -408,11 +409,33 @@ class ClusterLogs(Logs):
             if known is None or known.term <= message.message.term:
                 group.work.offer = message.message
                 group.schedule_transfer_or_repair()
-        else:
+        elif not (isinstance(message.message, AppendEntries) and self._refuse_contradiction(group, message.message)):
             if group.lease is not None and group.lease.promised_until:
                 group.lease.end_promise_if_transfer(message.message)
             group.raft.step(message.message, self.now)
             group.schedule_if_work_pending()
+
+    def _refuse_contradiction(self, group: Group, message: AppendEntries) -> bool:
+        """Stop using the group's state if ``message`` contradicts a committed entry. Return whether it does.
+
+        Only a snapshot beyond this server's commit index restores a stream. The metadata is not replaced, because the
+        leader's version may lack streams, whose files this server would then delete.
+        """
+        index = find_contradicted_commit(group.raft.state, message)
+        if not index:
+            return False
+        follow_without_appending(group.raft, message, self.now)
+        if not group.contradicted_index:
+            group.contradicted_index = index
+            text = f"the leader {message.source} contradicts the committed entry {index}, so servers have lost data"
+            if group.name == META:
+                self.fault = self.fault or f"in the metadata log, {text}"
+            else:
+                self.queue_group_log_line(group, Level.ERROR, f"{text}; requesting a snapshot from the leader")
+                group.mark_damaged(ReplicaHealth.BROKEN)
+                group.is_damage_logged = True
+        group.schedule_processing()
+        return True
 
     def _should_ignore_server(self, name: str, group: Group | None, server: ServerId) -> bool:
         """Return whether to ignore Raft messages from ``server``.
