@@ -312,7 +312,8 @@ class DiskStore(Store):
         lasts = [_last_intact_hard_state(data) for data in contents]
         known = [hard_state for hard_state, _ in lasts if hard_state is not None]
         whole = max(end for _, end in lasts)
-        if known and (repaired := _repair_hard_state(contents[0][whole:], contents[1][whole:])) is not None:
+        repaired = _repair_hard_state(contents[0][whole:], contents[1][whole:], must_be_last=not known)
+        if repaired is not None:
             known.append(repaired)
         self._hard_states_size = len(contents[0]) if known and contents[0] == contents[1] else self._hard_states_max
         empty = not found.entries and found.snapshot is None and not found.damage
@@ -475,10 +476,11 @@ def _last_intact_hard_state(data: bytes) -> tuple[HardState | None, int]:
     return (HardState() if last == _NEW_GROUP else last), end
 
 
-def _repair_hard_state(one: bytes, other: bytes) -> HardState | None:
+def _repair_hard_state(one: bytes, other: bytes, *, must_be_last: bool) -> HardState | None:
     """Reconstruct the latest hard state from two damaged copies, or return None if that is impossible.
 
-    Wherever the two damaged copies differ in a bit, one of the copies has the correct value.
+    Wherever the two damaged copies differ in a bit, one of the copies has the correct value. With
+    ``must_be_last``, a record counts only if it ends the data, because a damaged record after it could hold a vote.
     """
     if len(one) != len(other):
         return None
@@ -487,8 +489,8 @@ def _repair_hard_state(one: bytes, other: bytes) -> HardState | None:
     taken = differing if differing.bit_count() <= _FLIPS_MAX else 0
     known: list[HardState] = []
     while taken:  # try every subset of the differing bits
-        hard_state, _ = _last_intact_hard_state((first ^ taken).to_bytes(len(one), "big"))
-        if hard_state is not None:
+        hard_state, end = _last_intact_hard_state((first ^ taken).to_bytes(len(one), "big"))
+        if hard_state is not None and (end == len(one) or not must_be_last):
             known.append(hard_state)
         taken = (taken - 1) & differing
     return max(known, key=_hard_state_recency_key) if known else None

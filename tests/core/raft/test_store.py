@@ -5,7 +5,7 @@ from typing import Final
 
 import pytest
 
-from refjs.core.raft.durable_state import NOBODY, UNTIL_CAUGHT_UP, DiskStore, HardState, Recovered
+from refjs.core.raft.durable_state import NOBODY, UNTIL_CAUGHT_UP, DiskStore, HardState, Recovered, _encode_hard_state
 from refjs.core.raft.messages import Entry, EntryKind, Members, Snapshot
 from refjs.core.storage.disk import DiskError
 from refjs.core.storage.memory import MemoryDisk
@@ -228,3 +228,23 @@ def test_a_vote_outlives_flipped_bits_in_both_of_its_copies(seed: int) -> None:
         flip(disk, HARD_STATES[number % 2], at)
 
     assert found(disk).hard_state == HardState(3, A)
+
+
+def test_only_record_of_a_vote_is_reconstructed_from_two_damaged_copies() -> None:
+    """Each file has one record after it was replaced. Found by ``corruption`` with seed 7012016."""
+    disk = kept()
+    for at, name in enumerate(HARD_STATES):
+        disk.replace(name, _encode_hard_state(HardState(2, A)))
+        flip(disk, name, at)
+
+    assert (found(disk).hard_state, found(disk).hard_state_lost) == (HardState(2, A), False)
+
+
+def test_vote_is_lost_if_only_an_earlier_record_can_be_reconstructed() -> None:
+    """The earlier record would let the server vote twice in a term."""
+    disk = kept()
+    for at, name in enumerate(HARD_STATES):
+        flip(disk, name, at)
+        flip(disk, name, -1)
+
+    assert found(disk).hard_state_lost
