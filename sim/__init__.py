@@ -5,13 +5,14 @@ Every run is checked for violations and can be replayed from its seed.
 - ``world`` simulates time, randomness, networks, disks and server processes.
 - ``plans`` describes a run as data, consisting of client actions and ``faults``.
 - ``clients`` contains simulated applications that use the real NATS protocol, and ``traces`` the traces that they play.
-- ``deployments`` builds a bare Raft group, a cluster, leaf nodes or a standalone server, and can imitate nats-server.
+- ``nats_server`` builds nats-server itself, and runs it on the simulated clock, network and disk.
+- ``deployments`` builds a bare Raft group, a cluster, leaf nodes or a standalone server, of refjs or of real servers.
 - ``histories`` records runs, ``checkers`` verifies the histories, and ``analysis`` derives further data from them.
 - ``scenarios`` defines and runs the tests, and ``search`` looks for failing plans and shrinks them.
 - ``app`` runs a user's asyncio application in the simulated world.
 - ``whatif`` predicts the impact of failures on a user's configuration.
 - ``experiments`` builds plans from a description in Python, measures their runs, and sweeps over parameters.
-- ``real`` plays plans against real server processes.
+- ``real`` plays plans against the processes of any server, in real time.
 - ``pictures`` and ``report`` present a run as diagrams, a timeline or an HTML page.
 - ``commands`` implements ``refjs sim`` (docs/study-failures/README.md).
 

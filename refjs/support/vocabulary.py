@@ -67,9 +67,9 @@ def add_start_option(options: Options, text: str) -> None:
     options.add_argument("--start", dest="start", metavar="COMMAND", help=text)
 
 
-def add_release_option(options: Options, text: str) -> None:
-    """Add ``--release``, whose value is ``refjs`` or a full release number."""
-    options.add_argument("--release", action=_Release, metavar="RELEASE", help=f"{text}: {RELEASE_VALUES}")
+def add_release_option(options: Options, text: str, flag: str = "--release") -> None:
+    """Add an option whose value is ``refjs`` or a full release number."""
+    options.add_argument(flag, action=_Release, metavar="RELEASE", help=f"{text}: {RELEASE_VALUES}")
 
 
 class _Release(argparse.Action):
@@ -79,7 +79,7 @@ class _Release(argparse.Action):
         self, parser: argparse.ArgumentParser, namespace: argparse.Namespace, values: object, _flag: str | None = None
     ) -> None:
         try:
-            namespace.release = parse_release(values)
+            setattr(namespace, self.dest, parse_release(values))
         except ValueError as error:
             parser.exit(2, f"{parser.prog}: {error}\n")
 

@@ -88,21 +88,26 @@ def _add_run_command(commands: SubParsers) -> None:
     examples = [
         "sim run leader_crash --seed 7 --story",
         "sim run power_failure --release 2.12 --picture run.png",
+        "sim run power_failure --real --release 2.12.1",
         "sim run leader_crash --start 'nats-server -c {config}'",
     ]
     parser = add_command(commands, "run", "run a scenario or a plan", examples=examples, exit_codes=_VERDICTS)
     parser.add_argument("scenario", nargs="?", help=f"{_WHICH} (default: the plan's scenario)")
     what = parser.add_argument_group("what to run")
     vocabulary.add_seed_option(what, "the seed for the plan and all random delays (default: the plan's, or 1)")
-    _add_release_option(what)
+    _add_server_options(parser)
     what.add_argument("--plan", type=Path, metavar="FILE", help="run this YAML plan instead of generating one")
     what.add_argument("--trace", type=Path, metavar="FILE", help="play this JSON trace, such as one that a hunt saved")
     size = "with --trace: the number of servers and of each stream's replicas (default: 1, standalone; at most 5)"
     what.add_argument("--servers", type=make_count_parser(5), metavar="N", help=size)
     output = _add_output_options(parser)
     output.add_argument("--save-plan", type=Path, metavar="FILE", help="save the plan as YAML, to edit or replay it")
-    where = "keep the plan, history, logs and stores in this new folder (default: a temporary one, kept on failure)"
-    _add_real_server_options(parser).add_argument("--keep", type=Path, metavar="FOLDER", help=where)
+    where = (
+        "save the plan, the history and real servers' logs in this new folder; --start also keeps the stores, and"
+        " keeps a temporary folder after a failure"
+    )
+    output.add_argument("--keep", type=Path, metavar="FOLDER", help=where)
+    _add_real_time_options(parser)
     parser.set_defaults(sim_run=_make_lazy_command("run_command", "run_one"))
 
 
@@ -317,49 +322,36 @@ def _add_campaign_command(commands: SubParsers) -> None:
 
 
 def _add_explore_command(commands: SubParsers) -> None:
-    does = "search for bugs with random plans, in the simulator or on real servers"
-    about = (
-        "In the simulator, the search mutates the plans that cover new code. The exit code is that of the worst"
-        " failure; with --start, only confirmed findings count."
-    )
+    does = "search for bugs with random plans, in refjs or in nats-server"
+    about = "On refjs, the search mutates the plans that cover new code. The exit code is that of the worst failure."
     codes = _VERDICTS | {
-        Exit.PASSED: "passed: no run failed; with --start, no finding was confirmed and enough was examined",
-        Exit.INCONCLUSIVE: "inconclusive: too little was examined, or the worst result was an allowed loss",
+        Exit.PASSED: "passed: no run failed",
+        Exit.INCONCLUSIVE: "inconclusive: no run finished, or the worst result was an allowed loss",
         Exit.INTERRUPTED: "interrupted; the plans and reports so far are kept",
     }
-    examples = ["sim explore --budget 10m", "sim explore --start 'nats-server -c {config}' --budget 30m"]
+    examples = ["sim explore --budget 10m", "sim explore --real --release 2.12.1 --budget 10m"]
     parser = add_command(commands, "explore", does, about=about, examples=examples, exit_codes=codes)
     search = parser.add_argument_group("the search")
-    how = "with --start, allow at least 20m, because shrinking a failure takes about 10m (default: until interrupted)"
-    vocabulary.add_budget_option(search, how)
+    vocabulary.add_budget_option(search, "shrinking takes extra time (default: until interrupted)")
     how = "play this many plans, and then finish investigating their failures"
     search.add_argument("--runs", type=make_count_parser(INT64_MAX), metavar="N", help=how)
-    how = "the seed for generating plans (default: the current time); with --start, timing decides how they end"
+    how = "the seed for generating plans (default: the current time)"
     vocabulary.add_seed_option(search, how)
     which = "explore only this scenario; can be repeated (default: all fully randomised scenarios)"
     search.add_argument("--scenario", action="append", metavar="NAME", help=which)
-    jobs = (
-        f"{_JOBS}; with --start, the most clusters at once (default: 12 per core, up to 48), of which those beyond"
-        " four start only while the CPU is less than 70%% busy"
-    )
-    search.add_argument("--jobs", type=make_count_parser(JOBS_MAX), metavar="N", help=jobs)
+    search.add_argument("--jobs", type=make_count_parser(JOBS_MAX), metavar="N", help=_JOBS)
     _add_scheduler_option(search)
+    server = _add_server_options(parser, f"the release of nats-server, with --real (default: {NEWEST})")
+    how = "with --real, upgrade some servers to this release in a third of the plans"
+    vocabulary.add_release_option(server, how, "--upgrade-to")
     output = parser.add_argument_group("output")
     where = (
-        "save plans in this folder, and resume from the plans in it; with --start, each finding gets a folder there"
-        " whose report is kept current (default: exploration)"
+        "save plans in this folder, and resume from the plans in it; with --real, each finding gets a folder there"
+        " with a report and the logs (default: exploration)"
     )
     output.add_argument("--out", type=Path, default=Path("exploration"), metavar="FOLDER", help=where)
-    how = (
-        "print one line of JSON per violation; with --start, one per finding at the end, with kind, harm, finding,"
-        " confirmed, shared, shrunk, conditions, plans, plan, report, replays and script_runs (the numbers of failures"
-        " and attempts), and counts (with a control)"
-    )
+    how = "print one line of JSON per finding, with its kind, plan and server; --real adds its harm and conditions"
     vocabulary.add_json_option(output, how)
-    how = (
-        "how to start a server to compare with; only the failures that it does not share count (not with --upgrade-to)"
-    )
-    _add_real_server_options(parser).add_argument("--control", metavar="COMMAND", help=how)
     parser.set_defaults(sim_run=_make_lazy_command("explore_command", "run_exploration"))
 
 
@@ -393,20 +385,27 @@ def _add_output_options(parser: ArgumentParser) -> Options:
     return output
 
 
-def _add_real_server_options(parser: ArgumentParser) -> Options:
-    real = parser.add_argument_group("real servers", "play in real time against processes on this machine")
+def _add_server_options(parser: ArgumentParser, release: str = "") -> Options:
+    """Add the options that ``read_server_choice`` reads."""
+    server = parser.add_argument_group("the server")
+    _add_release_option(server, release or "the server to imitate or to run (default: the scenario's, usually refjs)")
+    how = f"run nats-server itself in simulated time, by default {NEWEST}; the first run builds it with Go"
+    server.add_argument("--real", action="store_true", help=how)
+    server.add_argument("--checkout", type=Path, metavar="FOLDER", help="like --real, with the source in this folder")
+    how = "give real servers the limits, timeouts and accounts of this file"
+    server.add_argument("--config", type=Path, metavar="FILE", help=how)
+    return server
+
+
+def _add_real_time_options(parser: ArgumentParser) -> None:
+    real = parser.add_argument_group("any server", "play in real time against processes on this machine")
     how = (
         "how to start one server, such as 'nats-server -c {config}'; {config} stands for its configuration file and"
         " {name} for its name, such as n1; no shell is involved"
     )
     vocabulary.add_start_option(real, how)
-    how = (
-        "how to start a server after an `upgrade` fault; an upgrade to the plan's initial release is a rollback to"
-        " --start, and a search plans upgrades only with this option"
-    )
+    how = "how to start a server after an `upgrade` fault; an upgrade to the plan's initial release is a rollback"
     real.add_argument("--upgrade-to", metavar="COMMAND", help=how)
-    real.add_argument("--config", type=Path, metavar="FILE", help="give the servers the tuning settings of this file")
-    return real
 
 
 def _add_scheduler_option(options: Options) -> None:

@@ -33,9 +33,10 @@ from sim.plans.plan import BadPlanError, Plan, RecordedResult, in_words, parse_p
 from sim.scenarios.custom import file_part_of_name
 from sim.scenarios.registry import SCENARIOS, scenario_named
 from sim.scenarios.run_checks import check_run
-from sim.scenarios.scenario import Run, generate_plan, promised, run, with_release
+from sim.scenarios.scenario import Run, check_plan, generate_plan, run, with_release
 from sim.search.shrinking import Progress as Shrunk
 from sim.search.shrinking import plan_size, shrink
+from sim.world.setup import Setup
 
 _HISTORY_BEGINS: Final = re.compile(rb'\s*\{[^\n]*"type"\s*:')
 
@@ -60,11 +61,17 @@ def check_saved_history(history: History, name: str = "") -> CheckResult:
     plan = plan_of(history)
     if name:
         chosen = scenario_named(name)
-        return check_run(history, chosen.properties if plan is None else promised(chosen, plan), chosen.checkers)
+        return (
+            check_run(history, chosen.properties, chosen.checkers)
+            if plan is None
+            else check_plan(history, chosen, plan)
+        )
     scenario = SCENARIOS.get(plan.scenario) if plan is not None else None
+    if scenario is None and plan is not None and plan.setup is not None and plan.setup.real:
+        scenario = SCENARIOS["fuzz"]  # It checks every property that holds for nats-server.
     if plan is None or scenario is None:
         return check_run(history)
-    return check_run(history, promised(scenario, plan))
+    return check_plan(history, scenario, plan)
 
 
 def plan_with_result(outcome: Run) -> Plan:
@@ -206,8 +213,8 @@ def _run_scenario_or_saved_plan(args: Namespace) -> Run:
 def _require_replayable_plan(kept: Kept, path: Path) -> Plan:
     if kept.plan is None:
         raise BadPlanError(f"{path} was not recorded by the simulator, so it cannot be run again")
-    if kept.history is not None and next(kept.history.of(Began)).real:
-        raise BadPlanError(f"{path} was recorded on real servers; rerun its plan with `refjs sim run --plan --start`")
+    if kept.history is not None and next(kept.history.of(Began)).real and not (kept.plan.setup or Setup()).real:
+        raise BadPlanError(f"{path} was recorded in real time; rerun its plan with `refjs sim run --plan --start`")
     return kept.plan
 
 

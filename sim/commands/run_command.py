@@ -14,7 +14,9 @@ from refjs.support.wording import format_count
 from sim.checkers.headline import choose_exit_code_of_run
 from sim.checkers.verdict import CheckResult
 from sim.commands.plan_commands import check_saved_history, plan_with_result
+from sim.commands.server_options import read_server_choice
 from sim.commands.verdict_table import format_result_json, print_verdict
+from sim.deployments.real.simulated_fleet import build_programs
 from sim.faults import describe
 from sim.histories.history import BadHistoryError, History, load
 from sim.histories.records import Ended, Invoked
@@ -24,10 +26,16 @@ from sim.plans.plan import BadPlanError, Plan, load_plan
 from sim.plans.trace_files import BadTraceError, read_trace
 from sim.report import page
 from sim.scenarios.fuzz import single_trace_plan
+from sim.scenarios.harms import find_harms
 from sim.scenarios.ignored_settings import print_ignored_settings
 from sim.scenarios.plan_generator import FAULT_FREE_MS
+from sim.scenarios.playable import adapt_plan_to_simulated_time
 from sim.scenarios.registry import scenario_named
-from sim.scenarios.scenario import Run, Scenario, complete, generate_plan, run, with_release
+from sim.scenarios.scenario import Run, Scenario, complete, generate_plan, run
+from sim.world.setup import Setup
+lazy from sim.commands import real_output
+lazy from sim.commands.bug_report import find_known_failure, save_simulated_run, write_bug_report
+lazy from sim.real.runner import create_run_folder, run_real
 
 _PICTURES: Final = (".png", ".svg", ".pdf")
 _OUTPUTS: Final = ("save_plan", "history", "picture", "report")
@@ -49,10 +57,15 @@ def run_one(args: Namespace) -> int:
     plan = generate_plan(scenario, seed) if plan is None else complete(scenario, seed, plan)
     if args.start is not None:
         return _run_on_real_servers(args, scenario, seed, plan)
-    for option in ("upgrade_to", "config", "keep"):
-        if vars(args)[option] is not None:
-            raise UsageError(f"--{option.replace('_', '-')} applies only to real servers; add --start")
-    plan = with_release(plan, args.release)
+    if args.upgrade_to is not None:
+        raise UsageError("--upgrade-to needs --start; in simulated time, an `upgrade` fault names its release")
+    plan = read_server_choice(args).apply(plan)
+    if (plan.setup or Setup()).real:
+        build_programs(adapt_plan_to_simulated_time(plan)[0])  # It shows its own progress.
+    elif args.keep is not None:
+        raise UsageError("--keep applies only to real servers; add --real or --start")
+    if args.keep is not None:
+        create_run_folder(args.keep)
     if args.plan:
         print_ignored_settings(scenario, plan)
     with Progress(f"simulating {scenario.name}") as progress:
@@ -60,9 +73,12 @@ def run_one(args: Namespace) -> int:
         progress.update(description="writing files")
         if args.save_plan:
             args.save_plan.write_text(plan_with_result(outcome).dump(), encoding="utf-8")
+        if args.keep:
+            save_simulated_run(outcome, args.keep)
         _save_requested_files(args, outcome.history, outcome.result, scenario.question)
     if args.json:
-        print(format_result_json(outcome.result, outcome.history, scenario=outcome.scenario, seed=outcome.seed))
+        notes = {"notes": outcome.notes} if outcome.notes else {}
+        print(format_result_json(outcome.result, outcome.history, scenario=outcome.scenario, seed=seed, **notes))
     else:
         _print_verdict_and_summary(scenario, outcome, verbose=args.verbose)
         _print_story_if_requested(args, outcome.history, outcome.result)
@@ -89,18 +105,15 @@ def _plan_from_arguments(args: Namespace) -> Plan | None:
 
 def _run_on_real_servers(args: Namespace, scenario: Scenario, seed: int, plan: Plan) -> int:
     """Play a plan against real processes, print the result, and write the requested files."""
-    from sim.commands import real_output  # noqa: PLC0415 - a simulation needs no sockets or processes
-    from sim.real.report import build_reports  # noqa: PLC0415
-    from sim.real.runner import run_real  # noqa: PLC0415
-
-    if args.release is not None:
-        raise UsageError("--release applies only to simulated servers; choose the release with --start")
+    if args.release is not None or args.real or args.checkout:
+        raise UsageError("--start names the server itself; remove --release, --real and --checkout")
     with Progress(f"playing {scenario.name} against real servers for {plan.end_ms / 1000:.0f} s"):
         options = {"config": args.config, "keep": args.keep}
         real = run_real(scenario, seed, plan, start=args.start, upgrade_to=args.upgrade_to or "", **options)
-        outcome, report = real.run, next(iter(build_reports(real)), None)
-        if report is not None and real.folder is not None:
-            report.save(real.folder)
+        outcome = real.run
+        if real.folder is not None:
+            versions = [f"{name}: {version}" for name, version in sorted(real.versions.items())]
+            write_bug_report(outcome, real.folder, versions, real.epoch_ns)
         if args.save_plan:
             args.save_plan.write_text(plan.dump(), encoding="utf-8")
         _save_requested_files(args, outcome.history, outcome.result, scenario.question)
@@ -115,7 +128,7 @@ def _run_on_real_servers(args: Namespace, scenario: Scenario, seed: int, plan: P
             )
         )
     else:
-        real_output.print_run_result(real, report, verbose=args.verbose)
+        real_output.print_run_result(real, verbose=args.verbose)
         _print_story_if_requested(args, outcome.history, outcome.result)
     return choose_exit_code_of_run(outcome.result)
 
@@ -196,13 +209,17 @@ def _print_verdict_and_summary(scenario: Scenario, outcome: Run, *, verbose: boo
         if verbose or is_skipped:
             why = " (skipped: it is scheduled at or after heal_ms)" if is_skipped else ""
             console.print(Text(f"  {escape_control_chars(describe(fault))}{why}", style="dim"), soft_wrap=True)
+    if outcome.files and (known := find_known_failure(outcome, find_harms(outcome.history, outcome.result))):
+        console.print(Text(escape_control_chars(f"Known failure of nats-server ({known.id}): {known.title}")))
+    for note in outcome.notes:
+        console.print(Text(f"Note: {escape_control_chars(note)}"), soft_wrap=True)
     sizes = [
-        format_count((plan.setup or scenario.setup).servers, "server"),
+        f"{format_count((plan.setup or scenario.setup).servers, 'server')} ({escape_control_chars(outcome.server)})",
         format_count(sum(fault.at_ms < plan.heal_ms for fault in plan.faults), "fault"),
         format_count(sum(1 for _ in outcome.history.of(Invoked)), "publish"),
     ]
     speed = f"{outcome.simulated_ns / SECOND:,.0f} s simulated in {outcome.cpu_seconds:.2f} s of CPU time"
-    console.print(f"{', '.join(sizes)}; {speed}", style="dim", soft_wrap=True)
+    console.print(Text(f"{', '.join(sizes)}; {speed}", style="dim"), soft_wrap=True)
     ended = next(outcome.history.of(Ended), None)
     unseed = f", unseed {ended.unseed}" if verbose and ended is not None else ""
     console.print(f"history fingerprint {outcome.history.fingerprint()[:16]}{unseed}", style="dim")

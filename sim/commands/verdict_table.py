@@ -16,6 +16,7 @@ from sim.checkers.headline import choose_exit_code, describe_failure, describe_r
 from sim.checkers.scope import summarise_checks, unchecked_properties, unchecked_reason, was_property_checked
 from sim.checkers.verdict import SEVERITY, CheckResult, Kind, Verdict
 from sim.histories.history import History
+from sim.plans.server_choice import describe_server
 
 
 def judge_failure(kind: Kind, violated: Iterable[str]) -> SearchVerdict:
@@ -86,6 +87,7 @@ def format_result_json(result: CheckResult, history: History, **more: object) ->
     is_judged = result.kind is not Kind.OK or any(map(was_property_checked, result.verdicts))
     record = {
         **more,
+        "server": describe_server(history) or None,
         "verdict": result.kind if is_judged else "inconclusive",
         "properties": [
             {"id": v.property_id, "verdict": v.kind, "examined": v.examined, "findings": v.findings, "note": v.note}

@@ -26,8 +26,9 @@ _OF_THE_SYSTEM: Final = ("SERVER.", "META.", "ACCOUNT.")
 class Console:
     """A JetStream API client for the simulated operator, which connects when it first sends a request."""
 
-    def __init__(self, app: Application, dial: Callable[[Caller, str, str], Line]) -> None:
+    def __init__(self, app: Application, dial: Callable[[Caller, str, str], Line], login: bytes = _LOGIN) -> None:
         """Create a console. ``dial`` takes a caller, a source endpoint and a server, and opens a connection."""
+        self._login = login
         self._app = app
         self._dial = dial
         self._sessions: dict[bool, Session] = {}
@@ -52,7 +53,7 @@ class Console:
             session = self._sessions[system] = Session(
                 self._app.world, self, name, self._app.servers, self._send_queued_requests
             )
-            session.login = _LOGIN if system else b""
+            session.login = self._login if system else b""
             session.connect_with_retries()
         return self._sessions[system]
 

@@ -287,7 +287,7 @@ class Served(ABC):
         host = next(host for host in self.hosts if host.name == server)
         self.history.mark(Mark.POWER_FAILED, server, detail=f"{host.fail_power(Fate.TORN)} writes lost")
         if wipe:
-            host.disk.wipe()
+            host.files.wipe()
             self.history.mark(Mark.WIPED, server)
 
     @abstractmethod

@@ -12,7 +12,6 @@ from sim.faults.targets import LEADER, FaultBase, FaultContext, Heal
 from sim.limits import Count, Millis, Number, PositiveMillis
 from sim.world.cues import Cue
 from sim.world.disk import Fate
-from sim.world.server import Server
 
 
 @unique
@@ -133,8 +132,7 @@ class _Waiting:
         """Let the victims do their last step, and return their names."""
         hosts = self._context.resolve(victims)
         for host in hosts:
-            if isinstance(host, Server):
-                host.prepare_shutdown()
+            host.prepare_shutdown()
         return tuple(host.name for host in hosts)
 
     def _heal_injected_faults(self) -> None:

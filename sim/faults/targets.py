@@ -18,7 +18,7 @@ from sim.histories.history import History
 from sim.histories.records import Mark, Outcome
 from sim.limits import Millis
 from sim.world.clock import Clock
-from sim.world.disk import Fate, SimDisk
+from sim.world.disk import Fate
 from sim.world.disk_corruption import Files
 from sim.world.network import Network, Pair, both_ways
 from sim.world.server import ProcessState
@@ -43,6 +43,17 @@ class Held(Enum):
     FULL = "without room on its disk"
 
 
+class FaultyDisk(Protocol):
+    """The settings of a disk that faults change. ``SimDisk`` describes them."""
+
+    sync_ns: Nanos
+    full: bool
+    left: int
+
+    def misdirect_appends(self, count: int, /) -> None:
+        """Send the next ``count`` appends to wrong locations."""
+
+
 class Host(Protocol):
     """The operations that a fault can perform on one server."""
 
@@ -57,7 +68,7 @@ class Host(Protocol):
         """Whether the server's process is running, paused or down."""
 
     @property
-    def disk(self) -> SimDisk:
+    def disk(self) -> FaultyDisk:
         """The server's simulated disk."""
 
     @property
@@ -73,6 +84,9 @@ class Host(Protocol):
 
     def kill(self) -> None:
         """Kill the server's process."""
+
+    def prepare_shutdown(self) -> None:
+        """Let a running server do its last work before a clean exit. The caller ends the process."""
 
     def fail_power(self, fate: Fate, /) -> int:
         """Cut the server's power, and return the number of writes that were lost."""

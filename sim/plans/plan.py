@@ -92,6 +92,10 @@ _SELDOM: Final = (
     "leaf_nodes",
     "sites",
     "links",
+    "real",
+    "checkout",
+    "config",
+    "supercluster",
 )
 """The setup fields that are written to a plan only if they are set."""
 

@@ -1,153 +1,154 @@
-"""The servers of one real run, with their configuration and the proxy between them."""
+"""Server processes in real time, with the proxy between them."""
 
 import re
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
-from functools import partial
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
+from dataclasses import dataclass
 from pathlib import Path
+from threading import Event
 from typing import Final, final
 
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.support.bad_input import BadInputError
 from refjs.testing.route_proxy import Carry, Deliver, RouteRelay
 from refjs.testing.sockets import LOOPBACK, Connection, Poller
-from sim.clients.real_time import Live
+from sim.clients.real_time import Live, LiveLine
+from sim.clients.session import Caller
+from sim.deployments.real.fleet import END_OF_RUN, Fleet
+from sim.deployments.real.monitoring import fetch_jsz_pages
 from sim.faults import Ambush
 from sim.plans.locations import Locations
 from sim.plans.plan import Plan
-from sim.real.configuration import LeafWiring, Tuning, render_server_config
-from sim.real.monitoring import JSZ, SAMPLE_NS, Jsz, fetch_monitoring_page
+from sim.plans.server_config import Config
 from sim.real.processes import RealHost, Supervisor
-from sim.real.route_cues import RouteCues
 from sim.world.cues import Cue
 from sim.world.network import Network
 from sim.world.server import ProcessState
-from sim.world.settings import ServerSettings
-from sim.world.setup import Setup, server_name
-from sim.world.world import NEVER, World
+from sim.world.setup import Setup
+from sim.world.world import World
 
 START_NS: Final[Nanos] = 60 * SECOND
 """The time that a server gets to accept clients after it was started, and that a new cluster gets to form."""
 _PROBE_NS: Final[Nanos] = 50 * MILLISECOND
+_SUPERVISE_NS: Final[Nanos] = 100 * MILLISECOND
 _VERSION: Final = re.compile(rb'"version":\s*"([\w.+-]+)"')
-
-
-class NoLeaderError(BadInputError):
-    """The servers run, but have not elected their first metadata leader."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Installation:
-    """How to run the servers: the commands before and after an upgrade, the settings, and a folder for the files."""
+    """How to run the servers: the commands before and after an upgrade, and a folder for the files."""
 
     start: Sequence[str]
     upgrade_to: Sequence[str]
-    tuning: Tuning
     folder: Path
 
 
 @final
-class Fleet:
+class ProcessFleet(Fleet[RealHost]):
     """The servers of a plan. Their routes pass through a proxy, and from there through ``network``."""
 
-    def __init__(self, supervisor: Supervisor, installation: Installation, plan: Plan) -> None:
+    sample_ns = 500 * MILLISECOND
+
+    def __init__(self, supervisor: Supervisor, installation: Installation, plan: Plan, interrupted: Event) -> None:
         self.installation = installation
-        self.setup = plan.setup or Setup()
-        self.is_cluster = len(plan.server_names) > 1
         self.relay = RouteRelay(Poller(), self._create_route_link)
         self.is_nats_server = False
         """Whether a server has announced that it is written in Go."""
-        self.prepare_network(plan)
-        self._greeted: dict[tuple[str, int], bool] = {}
-        """Whether each probed process, by server name and generation, has greeted a client."""
-        self.all: dict[str, RealHost] = {}
-        """The servers and the leaf nodes."""
-        self.domains = Locations(self.setup, plan.clients or ()).domains
-        """The JetStream domain of each stream, if there are leaf nodes."""
-        self._hub_ports: dict[tuple[str, str], int] = {}
-        """The port of the proxy through which each leaf node reaches each server of the hub."""
-        self.gone: set[str] = set()
-        """The servers that are permanently down."""
-        self.settings: dict[str, ServerSettings] = {}
-        """The settings that a fault has changed."""
         self.versions: dict[str, str] = {}
         """The version that each server last announced to a client."""
         self._supervisor = supervisor
-        self._tuning = installation.tuning.with_sync_interval(self.setup.sync_interval)
-        self._has_accounts = any(fault.needs_accounts() for fault in plan.faults)
-        for _ in range(self.setup.servers):
-            self.add_stopped_server()
-        for name in self.setup.leaf_node_names:
-            self.all[name] = RealHost(supervisor, name, installation.folder, installation.start, self._render_config)
-
-    def prepare_network(self, plan: Plan) -> None:
-        """Create the event queue and the network for a plan. Existing routes are closed, and reconnect through it."""
-        setup = self.setup
+        self._interrupted = interrupted
+        self._greeted: dict[tuple[str, int], bool] = {}
+        """Whether each probed process, by server name and generation, has greeted a client."""
+        self._hub_ports: dict[tuple[str, str], int] = {}
+        """The port of the proxy through which each leaf node reaches each server of the hub."""
+        self._is_formed = False
+        self._start_clock(World(0))  # The plan's clock starts when the cluster has formed.
+        setup = plan.setup or Setup()
         topology = Locations(setup, plan.clients or ()).build_topology(plan.server_names)
-        with self.relay.block_all_routes():
-            self.world = World(plan.seed or 0)
-            self.network = Network(self.world, topology, setup.weather)
-            self.cues = RouteCues(self.world.cues)
-            has_ambush = any(isinstance(fault, Ambush) for fault in plan.faults)
-            self.relay.create_tap = self.cues.create_route_reader if has_ambush else None
-            self._is_formed = False
+        super().__init__(plan, Network(World(plan.seed or 0), topology, setup.weather))
+        if any(isinstance(fault, Ambush) for fault in plan.faults):
+            self.relay.create_tap = self.cues.create_route_reader
 
-    @property
-    def remaining_hosts(self) -> list[RealHost]:
-        """The servers and leaf nodes that are not permanently down."""
-        return [host for name, host in self.all.items() if name not in self.gone]
+    def _start_clock(self, world: World) -> None:
+        self.loop = self.live = Live(world, self.relay.poller, self._interrupted)
+        self.epoch_ns = self.live.epoch_ns
 
-    @property
-    def hub_hosts(self) -> list[RealHost]:
-        """The remaining servers that are not leaf nodes."""
-        return [host for host in self.remaining_hosts if host.name not in self.setup.leaf_node_names]
-
-    def add_stopped_server(self) -> RealHost:
-        """Add a stopped server with the next free name."""
-        name, installation = server_name(len(self.relay.ports) + 1), self.installation
-        host = self.all[name] = RealHost(
-            self._supervisor, name, installation.folder, installation.start, self._render_config
-        )
-        self.relay.start_forwarding_to(name, host.ports.route)
+    def create_host(self, name: str) -> RealHost:
+        host = RealHost(self._supervisor, name, self.installation.folder, self.installation.start, self._render_config)
+        if name not in self.setup.leaf_node_names:
+            self.relay.start_forwarding_to(name, host.ports.route)
         return host
 
-    def start_servers(self, live: Live) -> None:
-        """Start the servers and wait until they have a metadata leader, or raise ``BadInputError``."""
+    def reinstall(self, server: str, release: str) -> None:
+        """Switch to the command for upgrades, or back to the first command if the plan started with ``release``."""
+        is_rollback = release == self.setup.release
+        self.all[server].command = self.installation.start if is_rollback else self.installation.upgrade_to
+
+    def supervise(self, on_exit: Callable[[RealHost, str], None]) -> None:
+        for host in self.remaining_hosts:
+            self.probe_until_greeting(host)
+            if report := host.describe_process_exit():
+                on_exit(host, report)
+        self.live.after(_SUPERVISE_NS, lambda: self.supervise(on_exit))
+
+    def end_run(self) -> list[str]:
+        """Mark the logs. No server counts as hung, because another implementation may have no monitoring port."""
+        for host in self.all.values():
+            with host.log.open("ab") as log:
+                log.write(END_OF_RUN)
+        return []
+
+    def collect_files(self) -> dict[str, bytes]:
+        paths = (path for kind in ("*.log", "*.conf") for path in sorted(self.installation.folder.glob(kind)))
+        return {path.name: path.read_bytes() for path in paths}
+
+    def connect(self, caller: Caller, endpoint: str, server: str) -> LiveLine:
+        pipes = self.network.pipe(endpoint, server), self.network.pipe(server, endpoint)
+        line = LiveLine(self.live, caller, server, (LOOPBACK, self.all[server].ports.client), pipes)
+        if self.is_starting(self.all[server]):
+            # The checkers expect a server to be down or serving, but a real one may listen early.
+            line.close_as_refused()
+        return line
+
+    def connect_directly(self, caller: Caller, server: str, *, to_monitoring: bool = False) -> LiveLine:
+        ports = self.all[server].ports
+        return LiveLine(self.live, caller, server, (LOOPBACK, ports.monitor if to_monitoring else ports.client))
+
+    def block_all_routes(self) -> AbstractContextManager[None]:
+        return self.relay.block_all_routes()
+
+    def start_servers(self) -> None:
+        """Start the servers, wait until they have a metadata leader, and start the plan's clock.
+
+        Raises ``BadInputError`` if they form no cluster.
+        """
         for host in self.remaining_hosts:
             host.start()
-        for host in self.await_listening(live):
+        for host in self.await_listening():
             problem = host.describe_process_exit() or f"{host.name} accepted no client within {START_NS // SECOND} s"
             raise BadInputError(f"the servers did not start: {problem}")
-        deadline = live.now + START_NS
+        deadline = self.live.now + START_NS
         while self.is_cluster and any(
             page and not page.meta_cluster.leader and name not in self.setup.leaf_node_names
-            for name, page in self.fetch_jsz_pages(live).items()
+            for name, page in fetch_jsz_pages(self).items()
         ):
             problem = next(filter(None, [host.describe_process_exit() for host in self.remaining_hosts]), "")
-            if problem or live.now > deadline:
-                error = BadInputError if problem else NoLeaderError
+            if problem or self.live.now > deadline:
                 problem = problem or f"no metadata leader was elected within {START_NS // SECOND} s"
-                raise error(f"the servers did not form a cluster: {problem}")
-            live.run_until(live.now + SAMPLE_NS)
+                raise BadInputError(f"the servers did not form a cluster: {problem}")
+            self.live.run_until(self.live.now + self.sample_ns)
         self._is_formed = True
+        self._start_clock(self.network.world)
 
-    def fetch_jsz_pages(self, live: Live) -> dict[str, Jsz | None]:
-        """Return the ``/jsz`` page of each running server, or None for a server that does not serve one."""
-        hosts = [host for host in self.remaining_hosts if host.life is ProcessState.RUNNING]
-        pages: dict[str, Jsz | None] = {}
-        for host in hosts:
-            fetch_monitoring_page(live, host, JSZ, Jsz, partial(pages.__setitem__, host.name))
-        live.run_until(NEVER, unless=lambda: len(pages) == len(hosts))
-        return {host.name: pages[host.name] for host in hosts}
-
-    def await_listening(self, live: Live) -> list[RealHost]:
+    def await_listening(self) -> list[RealHost]:
         """Wait until every running server greets a client or exits, and return the servers that did not greet one."""
         hosts = [host for host in self.remaining_hosts if host.life is ProcessState.RUNNING]
         for host in hosts:
-            self.probe_until_greeting(live, host)
-        live.run_until(
-            live.now + START_NS,
+            self.probe_until_greeting(host)
+        self.live.run_until(
+            self.live.now + START_NS,
             unless=lambda: all(not self.is_starting(host) or host.describe_process_exit() for host in hosts),
         )
         return [host for host in hosts if self.is_starting(host)]
@@ -156,7 +157,7 @@ class Fleet:
         """Return whether a server's current process has not yet greeted a probe."""
         return host.life is not ProcessState.DOWN and not self._greeted.get((host.name, host.generation))
 
-    def probe_until_greeting(self, live: Live, host: RealHost) -> None:
+    def probe_until_greeting(self, host: RealHost) -> None:
         """Connect to a starting server until it sends its greeting, unless a probe is already doing that."""
         process = host.name, host.generation
 
@@ -170,9 +171,9 @@ class Fleet:
                     self._greeted[process] = True
                     self.cues.emit(Cue.STARTS, host.name)
                 elif process == (host.name, host.generation):
-                    live.after(_PROBE_NS, connect)
+                    self.live.after(_PROBE_NS, connect)
 
-            connection = Connection(live.poller, (LOOPBACK, host.ports.client), received)
+            connection = Connection(self.live.poller, (LOOPBACK, host.ports.client), received)
 
         if self.is_starting(host) and process not in self._greeted:
             self._greeted[process] = False
@@ -191,15 +192,17 @@ class Fleet:
         return carry
 
     def _render_config(self, host: RealHost) -> str:
-        settings = self.settings.get(host.name, ServerSettings())
-        settings = replace(settings, tags=(*self.setup.tags.get(host.name, ()), *settings.tags))
-        domain = self.setup.find_domain(host.name)
+        blocks: Config = {"listen": f"{LOOPBACK}:{host.ports.client}", "http": f"{LOOPBACK}:{host.ports.monitor}"}
+        blocks["jetstream"] = {"store_dir": str(host.files.directory)}
         if host.name in self.setup.leaf_node_names:
-            leaf = LeafWiring(domain, hub_ports=[self._find_hub_port(host.name, each) for each in self.hub_hosts])
-            return render_server_config(host, self._tuning, settings, {}, accounts=False, leaf=leaf)
-        ports = {each.name: self.relay.ports[each.name] for each in self.hub_hosts if self.is_cluster}
-        hub = LeafWiring(domain, host.ports.leaf) if domain else None
-        return render_server_config(host, self._tuning, settings, ports, accounts=self._has_accounts, leaf=hub)
+            addresses = [f"{LOOPBACK}:{self._find_hub_port(host.name, each)}" for each in self.hub_hosts]
+            return self.configuration.render(host.name, blocks | self.configuration.build_remote(addresses))
+        if self.is_cluster:
+            host.wiring.proxy_ports.update(self.relay.ports)
+            blocks["cluster"] = host.wiring.build_cluster_block(host.name, [each.name for each in self.hub_hosts])
+        if self.setup.leaf_nodes:  # An advertised address would bypass the proxy.
+            blocks["leafnodes"] = {"listen": f"{LOOPBACK}:{host.ports.leaf}", "no_advertise": True}
+        return self.configuration.render(host.name, blocks)
 
     def _find_hub_port(self, leaf: str, hub: RealHost) -> int:
         if (leaf, hub.name) not in self._hub_ports:

@@ -7,7 +7,6 @@ import signal
 import socket
 import sys
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple, NoReturn, final
 
@@ -16,7 +15,7 @@ from refjs.support.bad_input import BadInputError
 from refjs.support.processes.cluster_wiring import ClusterWiring
 from refjs.support.processes.supervisor import Process, has_process_groups, kill_group, launch_process, signal_group
 from refjs.testing.sockets import LOOPBACK
-from sim.histories.file_change import FileChange, diff_file_contents
+from sim.faults.store_folder import StoreFolder
 from sim.world.disk import Fate
 from sim.world.server import ProcessState
 from sim.world.world import Action
@@ -92,48 +91,6 @@ class Supervisor:
 
 
 @final
-class Store:
-    """The files in a server's store directory, named relative to its ``jetstream`` folder."""
-
-    def __init__(self, directory: Path) -> None:
-        self.directory = directory
-        self.is_damaged = False
-        """Whether a fault has corrupted a file since the store was last wiped."""
-        self.on_change: Callable[[FileChange], None] = lambda _: None
-        self._root = directory / "jetstream"
-
-    def list(self, prefix: str) -> Sequence[str]:
-        """Return the sorted names of the files that start with ``prefix``."""
-        paths = (Path(folder, file) for folder, _, files in os.walk(self._root) for file in files)
-        names = (path.relative_to(self._root).as_posix() for path in paths)
-        return sorted(name for name in names if name.startswith(prefix))
-
-    def read(self, name: str) -> bytes:
-        """Return the content of a file, or empty bytes if the file does not exist."""
-        return self.read_part(name, 0, -1)
-
-    def read_part(self, name: str, at: int, size: int) -> bytes:
-        """Return up to ``size`` bytes of a file, starting at offset ``at``."""
-        with suppress(FileNotFoundError), (self._root / name).open("rb") as file:
-            file.seek(at)
-            return file.read(size)
-        return b""
-
-    def tamper(self, name: str, data: bytes) -> None:
-        """Replace the content of a file, unless the server has removed the file's folder."""
-        self.is_damaged = True
-        with suppress(FileNotFoundError):
-            change = diff_file_contents(name, self.read(name), data)
-            (self._root / name).write_bytes(data)
-            self.on_change(change)
-
-    def wipe(self) -> None:
-        """Erase all files."""
-        self.is_damaged = False
-        shutil.rmtree(self.directory, ignore_errors=True)
-
-
-@final
 class RealHost:
     """One real server, as faults see it. ``configuration`` returns the text of its configuration file."""
 
@@ -149,7 +106,7 @@ class RealHost:
         self.command = command
         self.ports = supervisor.reserve_ports(name)
         self.wiring = supervisor.wiring
-        self.files = Store(folder / name)
+        self.files = StoreFolder(folder / name)
         self.log = folder / f"{name}.log"
         self.life = ProcessState.DOWN
         self.step_ns: Nanos = 0
@@ -197,6 +154,11 @@ class RealHost:
         """Put the server into lame duck mode with SIGUSR2."""
         self.is_retiring = self.is_retiring or self._send_signal(signal.SIGUSR2)
 
+    def reload(self) -> None:
+        """Write the current configuration, and make the server read it with SIGHUP."""
+        self._config_file.write_text(self._configuration(self), encoding="utf-8")
+        self._send_signal(signal.SIGHUP)
+
     def describe_process_exit(self) -> str:
         """Return how the process ended and the last line of its log, or an empty string if it has not ended."""
         code = None if self._process is None else self._process.poll()
@@ -223,6 +185,10 @@ class RealHost:
     @property
     def clock(self) -> NoReturn:
         """A real clock cannot be read by a fault."""
+        raise NotImplementedError
+
+    def prepare_shutdown(self) -> None:
+        """Reject the call, because a clean exit takes time."""
         raise NotImplementedError
 
     def cut_in_write(self, _writes: int, _cut: Action, /) -> None:

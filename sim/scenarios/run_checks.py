@@ -45,7 +45,12 @@ _RUNS: Final = {
         "the simulator",
         "no internal error (this is a bug in refjs, not in the application)",
     ),
-    "server": ("no server process exits on its own", Kind.SAFETY, "the run", "every server to keep running"),
+    "server": (
+        "no server process exits on its own, spins or hangs",
+        Kind.SAFETY,
+        "the run",
+        "every server to keep running",
+    ),
     "clients": ("the clients' setup requests succeed", Kind.STUCK, "the clients' setup", "every request to succeed"),
 }
 """The ways in which a simulation run itself can fail, keyed by the names that ``Failed`` records use.

@@ -1,9 +1,10 @@
 """Defines ``Scenario`` and executes one run: build the cluster, inject and heal faults, then check the history."""
 
 import gc
+import os
 from bdb import BdbQuit
-from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, closing, contextmanager, nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 from time import process_time
@@ -19,6 +20,8 @@ from sim.checkers.catalogue import PROPERTY_IDS
 from sim.checkers.verdict import CheckResult
 from sim.deployments.deployment import Served
 from sim.deployments.profiles import build_profile
+from sim.deployments.real.cluster import RealCluster
+from sim.deployments.real.simulated_fleet import SimulatedFleet, build_programs
 from sim.deployments.standalone_server import StandaloneServer
 from sim.faults import Reconfigure, Upgrade
 from sim.histories.history import History
@@ -27,7 +30,10 @@ from sim.plans.actions import Action, client_names, default_workload
 from sim.plans.locations import Locations
 from sim.plans.nemesis import Deployment, Nemesis
 from sim.plans.plan import BadPlanError, Plan, check, with_trace_files
+from sim.plans.server_choice import describe_server
 from sim.scenarios.crashes import record_from_exception
+from sim.scenarios.harms import HARMFUL, keep_harmful_violations
+from sim.scenarios.playable import adapt_plan_to_simulated_time, check_playable
 from sim.scenarios.run_checks import CustomChecker, check_run
 from sim.scenarios.survivable_faults import assess_survivability
 from sim.scenarios.watchdog import raise_if_stalled
@@ -115,6 +121,15 @@ class Run:
     result: CheckResult
     simulated_ns: Nanos
     cpu_seconds: float
+    files: Mapping[str, bytes] = field(default_factory=dict, repr=False)
+    """The log and the last configuration of each real server, under names such as ``n1.log`` and ``n1.conf``."""
+    notes: tuple[str, ...] = ()
+    """Remarks on a run of real servers, such as the steps that they could not play."""
+
+    @property
+    def server(self) -> str:
+        """Which server ran, such as ``nats-server 2.15.4`` or ``an imitation of nats-server 2.15.4``."""
+        return describe_server(self.history)
 
     @property
     def speed(self) -> float:
@@ -171,27 +186,56 @@ def run(scenario: Scenario, seed: int, plan: Plan | None = None, *, capture: boo
             "the settings without, stop_after_ms, stall_after_ms and arguments apply only to an application;"
             " remove them"
         )
-    started = process_time()
+    setup, files, notes = plan.setup or Setup(), dict[str, bytes](), list[str]()
+    if setup.real:
+        plan, not_played = adapt_plan_to_simulated_time(plan)
+        check_playable(scenario.name, plan, has_programs=scenario.guest is not None)
+        notes += [f"not played as written: {each}" for each in not_played]
+        build_programs(plan)  # before the clock starts
+    elif setup.checkout or setup.config or setup.supercluster:
+        raise BadPlanError("the settings checkout, config and supercluster apply only to real servers; add --real")
+    started = measure_cpu_seconds()
     world = World(seed)
     history = History(world, capture=Capture(world) if capture else None)
     # A user's application may compute for as long as it likes.
     watchdog = raise_if_stalled(world, len(plan.server_names)) if scenario.guest is None else nullcontext()
     try:
         with infrequent_gc(), watchdog:
-            _execute_plan(scenario, world, history, plan)
+            if setup.real:
+                _execute_on_real_servers(scenario, world, history, plan, files, notes)
+            else:
+                _execute_plan(scenario, world, history, plan, deploy(scenario, world, history, plan))
     except BadPlanError, BdbQuit:  # A debugger raises BdbQuit when the user quits.
         raise
     except StuckError as error:
         history.add(Failed(world.now, "time", (str(error),), record_from_exception(world.now, error).request))
-    except Exception as error:  # noqa: BLE001 - any exception in the core is a violation of this run only
+    except Exception as error:
+        if setup.real and isinstance(error, OSError):  # This machine has no room for the servers.
+            raise
         crash = record_from_exception(world.now, error)
-        history.add(crash if scenario.guest is None else msgspec.structs.replace(crash, what="simulator"))
+        history.add(
+            crash if scenario.guest is None and not setup.real else msgspec.structs.replace(crash, what="simulator")
+        )
     history = history.detached()
-    spent = process_time() - started
-    result = check_run(
-        history, promised(scenario, plan), scenario.checkers, expects_emptied_streams=not scenario.clients
-    )
-    return Run(scenario.name, seed, plan, history, result, world.now, spent)
+    spent = measure_cpu_seconds() - started
+    ended = next((each.at for each in history.of(Ended)), world.now)
+    result = check_plan(history, scenario, plan)
+    return Run(scenario.name, seed, plan, history, result, ended, spent, files, tuple(notes))
+
+
+def measure_cpu_seconds() -> float:
+    """Return the CPU time of this process, and of the real servers that have ended."""
+    times = os.times()
+    return process_time() + times.children_user + times.children_system
+
+
+def check_plan(history: History, scenario: Scenario, plan: Plan) -> CheckResult:
+    """Check the history of a plan. nats-server is judged only by the guarantees that any JetStream server must give."""
+    properties, is_real = promised(scenario, plan), plan.setup is not None and plan.setup.real
+    if is_real:
+        properties = tuple(each for each in properties if each in HARMFUL)
+    result = check_run(history, properties, scenario.checkers, expects_emptied_streams=not scenario.clients)
+    return keep_harmful_violations(history, result) if is_real and properties else result
 
 
 def promised(scenario: Scenario, plan: Plan) -> tuple[str, ...]:
@@ -259,15 +303,31 @@ def _is_served(cluster: object) -> TypeIs[Served]:
     return Served in type(cluster).__mro__
 
 
-def _execute_plan(scenario: Scenario, world: World, history: History, plan: Plan) -> None:
-    """Execute the plan and record its history."""
+def _execute_on_real_servers(
+    scenario: Scenario, world: World, history: History, plan: Plan, files: dict[str, bytes], notes: list[str]
+) -> None:
+    """Execute the plan on nats-server, and add to ``files`` and ``notes``."""
     setup = plan.setup or Setup()
-    network, cluster = deploy(scenario, world, history, plan)
-    leaves = [cast("Cluster", each) for each in cluster.leaves.values()] if _is_served(cluster) else []
+    network = Network(world, Locations(setup, plan.clients or ()).build_topology(plan.server_names), setup.weather)
+    with closing(SimulatedFleet(plan, network, history.capture)) as fleet:
+        cluster = RealCluster(fleet, history, plan)
+        try:
+            _execute_plan(scenario, world, history, plan, (network, cluster))
+        finally:
+            files |= fleet.collect_files()
+            notes += cluster.list_notes()
+
+
+def _execute_plan(
+    scenario: Scenario, world: World, history: History, plan: Plan, deployed: tuple[Network, Cluster]
+) -> None:
+    """Execute the plan and record its history."""
+    setup, (network, cluster) = plan.setup or Setup(), deployed
+    leaves = [cast("Cluster", each) for each in cast("Served", cluster).leaves.values()] if setup.leaf_nodes else []
     for host in (host for part in (cluster, *leaves) for host in part.hosts):
         host.step_ns = setup.step_us * MICROSECOND
     names = setup.server_names + setup.leaf_node_names, client_names(plan.clients or ()), cluster.consumers
-    history.add(Began(scenario.name, world.seed, *names, plan=plan.as_data(), tags=plan.tags()))
+    history.add(Began(scenario.name, world.seed, *names, plan=plan.as_data(), tags=plan.tags(), real=setup.real))
     Nemesis(world, network, history, cluster, leaves).schedule_faults(plan)
     cluster.start()
     for process in scenario.processes:
@@ -277,12 +337,12 @@ def _execute_plan(scenario: Scenario, world: World, history: History, plan: Plan
         world.run_until(max(end - DRAIN_NS, plan.heal_ms * MILLISECOND + 1))
         cluster.finish()
         world.run_until(end)
+    ended, undone = world.now, cluster.undone()
     for part in (cluster, *leaves):
         part.observe()
-    undone = cluster.undone()
     if undone:
-        history.add(Failed(world.now, "clients", tuple(undone)))
-    history.add(Ended(world.now, world.actions, cluster.unseed()))
+        history.add(Failed(ended, "clients", tuple(undone)))
+    history.add(Ended(ended, world.actions, cluster.unseed()))
     recorded = len(history.records)
     for host in (host for part in (cluster, *leaves) for host in part.hosts):
         host.kill()  # Killing a server frees most of its memory.

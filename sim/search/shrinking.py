@@ -56,6 +56,8 @@ AT_ONCE: Final = frozenset(
 """The properties whose violations are detectable as soon as they occur, so that a run can end at the violation."""
 _CUTS: Final = (1 / 16, 1 / 8, 1 / 4, 1 / 2, 3 / 4, 7 / 8)
 """The fractions of a run's length at which the shrinker tries to end the run, starting with the cheapest."""
+_NEEDED_ON_NATS_SERVER: Final = ("ack_wait", "allow_atomic", "allow_rollup_hdrs", "deliver_subject", "deliver_group")
+"""Without these settings, a plan's clients would be refused or would wait longer than the plan lasts."""
 
 Runner = Callable[[Plan], Run]
 Steps = Generator[Plan, Run | None]
@@ -170,8 +172,10 @@ def shrink(
     """
     search = _Search(failing, run, failure or failure_to_preserve(failing.result), is_over)
     yield search.progress
-    whole_ms = min(QUIET_MS, failing.plan.end_ms - failing.plan.heal_ms)
-    quiet_ms = min(search.failure.required_time_after_heal_ms, whole_ms)
+    whole_ms = quiet_ms = failing.plan.end_ms - failing.plan.heal_ms
+    if not _is_real(failing.plan):  # With less time, a slow recovery of nats-server would pass for the failure.
+        whole_ms = min(QUIET_MS, whole_ms)
+        quiet_ms = min(search.failure.required_time_after_heal_ms, whole_ms)
     for steps, seeds in product((_OF_LINES, _OF_LINES + _OF_NUMBERS), (1, SEEDS_TRIED)):
         before: Plan | None = None
         while before != search.best.plan:
@@ -404,7 +408,12 @@ def list_settings(plan: Plan) -> list[Part]:
     created = (
         (index, each) for index, each in enumerate(plan.clients or ()) if isinstance(each, AddStream | AddConsumer)
     )
-    return [(name, index) for index, action in created for name in action.config]
+    needed = _NEEDED_ON_NATS_SERVER if _is_real(plan) else ()
+    return [(name, index) for index, action in created for name in action.config if name not in needed]
+
+
+def _is_real(plan: Plan) -> bool:
+    return plan.setup is not None and plan.setup.real
 
 
 def without_parts(plan: Plan, parts: Collection[Part]) -> Plan:

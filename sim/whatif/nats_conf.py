@@ -14,16 +14,13 @@ from refjs.configuration.parser import parse_text
 from refjs.configuration.values import ConfigError, Content, Value
 from refjs.core.types.time_text import parse_duration
 from refjs.core.types.units import SECOND, Nanos
+from sim.plans.server_config import redact_parser_error
 from sim.whatif.settings import BadSettingsError
 
 _UNSET: Final = "<unset variable>"
 _SYNC: Final = ("sync_interval", "sync")
 _TYPICAL: Final = frozenset({"jetstream", "cluster", "listen", "port", "server_name", "accounts", "authorization"})
 _SETTING: Final = re.compile("[a-z_]{2,32}")
-_INCLUDE: Final = re.compile("(?:error parsing include file '([^']*)', )*")
-_HARMLESS: Final = re.compile(r"(?:open|read) [^\n]*|[^\n']* includes itself|includes are nested .*")
-"""The parser's errors that contain nothing but file names."""
-_LINE: Final = re.compile(r"Parse error on line (\d+)|variable reference for '.*' on line (\d+)|.*:(\d+):\d+\)$")
 
 
 @final
@@ -63,20 +60,6 @@ def parse_config(text: str, path: str) -> dict[str, Value]:
         return parse_text(text, path, _Environment())
     except ConfigError as error:
         raise BadSettingsError(redact_parser_error(str(error), path)) from None
-
-
-def redact_parser_error(error: str, path: str) -> str:
-    """Reduce a parser error to its file and line, because the rest of the error may quote a password."""
-    includes = _INCLUDE.match(error)
-    assert includes is not None, "the pattern matches the empty string"
-    rest = error[includes.end() :].partition("\n")[0]
-    if _HARMLESS.fullmatch(rest):
-        return f"{path} has an include that cannot be read: {rest}"
-    where = f"{includes[1]}, which {path} includes," if includes[1] else path
-    line = _LINE.match(rest)
-    at = f" on line {line[line.lastindex or 0]}" if line else ""
-    problem = "an unset variable" if rest.startswith("variable reference") else "a syntax error"
-    return f"{where} has {problem}{at}; `nats-server -t -c FILE` shows the details, which may include secrets"
 
 
 def parse_server_settings(text: str, path: str) -> ServerFile:

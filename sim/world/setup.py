@@ -95,6 +95,14 @@ class Setup(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     sites: tuple[Site, ...] = ()
     """Where the servers, leaf nodes and clients are. If there are sites, they and ``links`` replace ``shape``."""
     links: tuple[SiteLink, ...] = ()
+    real: bool = False
+    """Whether nats-server itself runs ``release``, instead of an imitation."""
+    checkout: str = ""
+    """The folder with the source of that release, if it is not the published one."""
+    config: dict[str, object] = {}
+    """The settings of real servers, as in ``nats.conf`` (``sim.plans.server_config``)."""
+    supercluster: bool = False
+    """Whether the real servers of each region form a cluster of their own, with gateways to the others."""
     profile: str | None = None
     """The name of ``release`` in stored plans. Its value moves there."""
 

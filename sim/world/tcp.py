@@ -5,11 +5,12 @@ clients receive no notification. Those clients detect the failure through their 
 when they send data to the restarted machine.
 """
 
+from collections.abc import Callable
 from functools import partial
 from typing import Protocol, final
 
 from sim.world.capture import Capture
-from sim.world.message_text import label_client_data
+from sim.world.message_text import Frame, label_client_data
 from sim.world.network import Deliver, Network
 from sim.world.sockets import open_socket, send_end
 
@@ -48,12 +49,13 @@ class TcpConnection:
     """A simulated TCP connection. The client and the server each send and close independently."""
 
     __slots__ = (
-        "_caller", "_down", "_listener", "_up", "accepted", "capture", "client", "dead", "downstream", "over", "server",
-        "upstream",
+        "_caller", "_down", "_listener", "_up", "accepted", "capture", "client", "dead", "downstream", "label", "over",
+        "server", "upstream",
     )  # fmt: skip
 
     def __init__(self, network: Network, caller: Caller, listener: Listener, client: str, server: str) -> None:
         self.capture: Capture | None = None
+        self.label: Callable[[bytes], Frame] = label_client_data
         self.client = client
         self.server = server
         self.accepted = False
@@ -75,7 +77,7 @@ class TcpConnection:
         elif not self.over:
             deliver: Deliver = partial(self._deliver_to_server, data)
             if self.capture is not None:
-                deliver = self.capture.follow(self.client, self.server, label_client_data(data), deliver)
+                deliver = self.capture.follow(self.client, self.server, self.label(data), deliver)
             self._up.send(deliver, len(data))
 
     def close_without_callback(self) -> None:
@@ -94,7 +96,7 @@ class TcpConnection:
         elif not self.dead:
             deliver: Deliver = partial(self._deliver_to_client, data)
             if self.capture is not None:
-                deliver = self.capture.follow(self.server, self.client, label_client_data(data), deliver)
+                deliver = self.capture.follow(self.server, self.client, self.label(data), deliver)
             self._down.send(deliver, len(data))
 
     def close_from_server(self) -> None:

@@ -90,10 +90,13 @@ class World(simpy.Environment):
         """Return the time of the next event, or ``NEVER`` if there is none."""
         return int(min(self.peek(), NEVER))
 
-    def run_until(self, when: Nanos) -> None:
-        """Process the events before ``when``, and advance to that time. Unlike ``run``, also end every ``wait``."""
+    def run_until(self, when: Nanos, *, unless: Callable[[], bool] = bool) -> None:
+        """Process the events before ``when``, and advance to that time. Stop early if ``unless()`` is true.
+
+        Unlike ``run``, this also ends every ``wait``.
+        """
         self._until = when
-        self.wait(when, lambda: False)
+        self.wait(when, unless)
 
     def wait(self, until: Nanos, unless: Callable[[], bool]) -> bool:
         """Block the current action and process other events, until time ``until`` or until ``unless()`` is true.

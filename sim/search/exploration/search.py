@@ -8,7 +8,6 @@ from dataclasses import replace as replace_record
 from functools import partial
 from heapq import heappop, heappush
 from itertools import islice
-from time import process_time
 from typing import Final, final
 
 import msgspec
@@ -22,14 +21,16 @@ from refjs.support.core_build import COMPILED
 from sim.checkers.verdict import Kind
 from sim.conformance_pass import conformance_plans
 from sim.plans.actions import Play
+from sim.plans.conditions import list_fault_kinds_and_features
 from sim.plans.plan import Plan, RecordedResult
+from sim.scenarios.harms import Harm, find_harms
 from sim.scenarios.registry import scenario_named
-from sim.scenarios.scenario import Run, collect_garbage, complete, run
+from sim.scenarios.scenario import Run, collect_garbage, complete, measure_cpu_seconds, run
 from sim.search.exploration.corpus import Corpus
 from sim.search.exploration.features import Features
 from sim.search.exploration.mutators import FUZZ, generate_random_plan, mutate_plan
 from sim.search.exploration.reach import record_entered_functions
-from sim.search.shrinking import shrink
+from sim.search.shrinking import Failure, shrink
 from sim.search.workers import open_workers
 from sim.world.choices import pick_one
 from sim.world.setup import Setup
@@ -61,6 +62,8 @@ class Execution(msgspec.Struct, frozen=True):
     """Whether no earlier run failed with a similar violation. Only the first failure of each kind is shrunk."""
     shrunk_from: str = ""
     """If this run is the result of shrinking, the ``failure_signature`` of the original run."""
+    harm: str = ""
+    """The name of the worst harm, if nats-server has failed."""
 
     @property
     def violated_properties(self) -> tuple[str, ...]:
@@ -74,8 +77,22 @@ class Execution(msgspec.Struct, frozen=True):
 
     @property
     def failure_signature(self) -> str:
-        """A key for deduplicating failures: the text of the first violation with names and numbers removed."""
-        return f"{self.violated_properties[:1]}: {_DETAILS.sub('', self.finding)[:90]}"
+        """A key for the failure: the symptom, and the conditions of the plan."""
+        return f"{self.symptom} {sorted(self.conditions)}"
+
+    @property
+    def symptom(self) -> str:
+        """The harm, or else the text of the first violation with names and numbers removed."""
+        return self.harm or f"{self.violated_properties[:1]}: {_DETAILS.sub('', self.finding)[:90]}"
+
+    @property
+    def conditions(self) -> frozenset[str]:
+        """The plan's kinds of fault and features, which tell the many causes of one harm apart."""
+        return list_fault_kinds_and_features(self.plan) if self.harm else frozenset()
+
+    def explains(self, other: Execution) -> bool:
+        """Return whether ``other`` has the same symptom under all of this run's conditions."""
+        return self.symptom == other.symptom and self.conditions <= other.conditions
 
 
 def run_plan_with_coverage(plan: Plan) -> Execution:
@@ -89,10 +106,20 @@ def run_plan_with_coverage(plan: Plan) -> Execution:
     return _summarize_run(outcome, features.collect_features(outcome.history) | entered)
 
 
+def run_real_plan(plan: Plan) -> Execution:
+    """Run a plan on nats-server, whose coverage is unknown."""
+    collect_garbage()
+    return _summarize_run(_rerun_plan(plan), frozenset())
+
+
 def shrink_plan(plan: Plan) -> Execution:
     """Return the smallest plan found within ``SHRINK_SECONDS`` that fails in the same way as ``plan``."""
-    until = process_time() + SHRINK_SECONDS
-    steps = shrink(_rerun_plan(plan), _rerun_plan, is_over=lambda: process_time() > until or STOP_REQUESTED.is_set())
+    until, failing = measure_cpu_seconds() + SHRINK_SECONDS, _rerun_plan(plan)
+    harm = _find_worst_harm(failing)
+    failure = harm and Failure(failing.result.kind, harm.property_id)
+    steps = shrink(
+        failing, _rerun_plan, failure, is_over=lambda: measure_cpu_seconds() > until or STOP_REQUESTED.is_set()
+    )
     return _summarize_run(deque(steps, maxlen=1)[0].best, frozenset())
 
 
@@ -161,17 +188,18 @@ def explore(
 
     Closing the generator ends the exploration. ``jobs`` and ``scheduler`` select the workers.
     """
-    known: set[str] = set()
+    known: list[Execution] = []
     finished = deque[Execution]()
 
     def play_and_shrink(plan: Plan) -> Task[Callable[[], Execution], Execution, None]:
         (played,) = yield [partial(playing, plan)]
         new = corpus.add_plan_if_new_coverage(played.plan, played.coverage, played.cpu_seconds)
-        is_new_failure = played.has_unexcused_violation and played.failure_signature not in known
+        is_new_failure = played.has_unexcused_violation and not any(each.explains(played) for each in known)
         finished.append(replace(played, new=new, is_new_failure=is_new_failure))
         if is_new_failure:
-            known.add(played.failure_signature)
+            known.append(played)
             for smallest in (yield [partial(shrink_plan, played.plan)] if shrinks else []):
+                known.append(smallest)
                 finished.append(replace(smallest, shrunk_from=played.failure_signature))
 
     with open_workers(_do_work, jobs, scheduler) as workers:
@@ -194,4 +222,15 @@ def _summarize_run(outcome: Run, coverage: frozenset[str]) -> Execution:
     violated = tuple(verdict.property_id for verdict in bad)
     plan = complete(scenario_named(outcome.scenario), outcome.seed, outcome.plan)
     plan = replace(plan, came_to=RecordedResult(result.kind, outcome.history.fingerprint(), violated, __version__))
-    return Execution(plan, result.kind, coverage, bad[0].findings[0] if bad else "", outcome.cpu_seconds)
+    summary = Execution(plan, result.kind, coverage, bad[0].findings[0] if bad else "", outcome.cpu_seconds)
+    harm = _find_worst_harm(outcome)
+    return summary if harm is None else replace(summary, harm=harm.name, finding=harm.example.partition(": ")[2])
+
+
+def _find_worst_harm(outcome: Run) -> Harm | None:
+    """Return the harm that has caused the verdict on a run of nats-server."""
+    if outcome.plan.setup is None or not outcome.plan.setup.real:
+        return None
+    return next(
+        (each for each in find_harms(outcome.history, outcome.result) if each.kind is outcome.result.kind), None
+    )

@@ -3,17 +3,18 @@
 from collections.abc import Callable
 from contextlib import suppress
 
+from sim.real.report import Report
+from sim.real.search.findings import Finding, OnControl
+from sim.real.search.trials import Trial
+
 from refjs.core.types.release_behaviour import DEFAULT
 from refjs.core.types.rng import Rng
 from sim import faults as f
 from sim.checkers.verdict import Kind
 from sim.plans import actions as a
 from sim.plans.plan import Plan, check
-from sim.real.harms import Harm
-from sim.real.playable import generate_playable_plan
-from sim.real.report import Report
-from sim.real.search.findings import Finding, OnControl
-from sim.real.search.trials import Trial
+from sim.scenarios.harms import Harm
+from sim.scenarios.playable import generate_playable_plan
 
 NEEDED = f.LostDisk(2_000, 500, "n2"), f.Kill(3_000, 500, "n1")
 LARGE = Plan(9_001, 59_001, (f.Pause(1_000, 500), *NEEDED, f.Partition(4_000, 5_000)), a.default_workload())

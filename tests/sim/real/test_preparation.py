@@ -14,14 +14,14 @@ from refjs.support.bad_input import BadInputError
 from sim import faults as f
 from sim.checkers.scope import unchecked_properties
 from sim.clients.info_responses import Peer, Placement
+from sim.deployments.real.configuration import read_operator_config, render_server_config
+from sim.deployments.real.monitoring import StreamDetail
 from sim.histories.history import History
 from sim.histories.records import Began, Completed, Ended, Mark, Marked, Outcome, Reading
 from sim.plans.actions import AddStream, Crash, Play, default_workload
 from sim.plans.plan import Plan, check, load_plan
-from sim.real.configuration import read_operator_config, render_server_config
-from sim.real.monitoring import StreamDetail
-from sim.real.playable import adapt_plan_to_real_servers, with_allow_direct
 from sim.real.processes import RealHost, Store, Supervisor
+from sim.scenarios.playable import adapt_plan_to_real_servers, with_allow_direct
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.run_checks import check_run
 from sim.scenarios.scenario import generate_plan

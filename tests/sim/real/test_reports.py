@@ -8,6 +8,11 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from sim.real.report import Report, build_reports
+from sim.real.script import (
+    generate_reproduction_script,
+)
+from sim.real.search.trials import find_harms_unless_stalled, run_reproduction_script
 
 from refjs.core.types.units import SECOND
 from sim import faults as f
@@ -36,13 +41,8 @@ from sim.histories.records import (
 )
 from sim.plans import actions as a
 from sim.plans.plan import Plan
-from sim.real.harms import HARM_TYPES, Harm, find_harms
-from sim.real.report import Report, build_reports
 from sim.real.runner import RealRun, parse_server_launch_options
-from sim.real.script import (
-    generate_reproduction_script,
-)
-from sim.real.search.trials import find_harms_unless_stalled, run_reproduction_script
+from sim.scenarios.harms import HARM_TYPES, Harm, find_harms
 from sim.scenarios.run_checks import check_run
 from sim.scenarios.scenario import Run
 from tests.sim.real.planted_failures import generate_plans

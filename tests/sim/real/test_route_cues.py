@@ -8,16 +8,16 @@ import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from sim.real.settling import has_converged, has_open_requests
 
 from sim import faults as f
+from sim.deployments.real.monitoring import Jsz
+from sim.deployments.real.route_cues import VISIBLE_CUES, RouteCues
 from sim.histories.history import History
 from sim.histories.records import Action, Mark, Marked, Outcome, Requested
 from sim.plans.actions import AddStream, Publish, Scale
 from sim.plans.plan import Plan
-from sim.real.monitoring import Jsz
-from sim.real.route_cues import VISIBLE_CUES, RouteCues
 from sim.real.runner import run_real
-from sim.real.settling import has_converged, has_open_requests
 from sim.scenarios.registry import SCENARIOS
 from sim.world.cues import Cue, Cues
 from tests.sim.real.refjs_command import REFJS

@@ -15,11 +15,11 @@ from sim import faults as f
 from sim.checkers.verdict import Kind
 from sim.clients.info_responses import Placement
 from sim.clients.real_time import Live
+from sim.deployments.real.monitoring import Monitor, StreamDetail
 from sim.histories.history import History, load
 from sim.histories.records import Completed, Delivered, Invoked, Mark, Marked, Observed, Placed
 from sim.plans.actions import AddConsumer, AddStream, Publish, Work, default_workload
 from sim.plans.plan import Plan
-from sim.real.monitoring import Monitor, StreamDetail
 from sim.real.processes import RealHost, Supervisor
 from sim.real.runner import run_real
 from sim.scenarios.registry import SCENARIOS

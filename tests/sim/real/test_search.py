@@ -8,22 +8,22 @@ from pathlib import Path
 from random import Random
 
 import pytest
+from sim.real.search.findings import Finding, Findings
+from sim.real.search.load import LoadGauge
+from sim.real.search.trials import Trial, detect_server_version
 
 from refjs.cli.main import main
 from refjs.core.types.release_behaviour import DEFAULT, profile
 from refjs.core.types.rng import Rng
 from sim import faults as f
 from sim.checkers.verdict import Kind
+from sim.deployments.real.configuration import Tuning
+from sim.deployments.real.route_cues import VISIBLE_CUES
 from sim.plans import actions as a
+from sim.plans.conditions import list_fault_kinds_and_features
 from sim.plans.plan import Plan, check, parse_plan
-from sim.real.causes import list_fault_kinds_and_features
-from sim.real.configuration import Tuning
 from sim.real.fleet import Fleet, Installation, NoLeaderError
-from sim.real.playable import adapt_plan_to_real_servers, generate_playable_plan
-from sim.real.route_cues import VISIBLE_CUES
-from sim.real.search.findings import Finding, Findings
-from sim.real.search.load import LoadGauge
-from sim.real.search.trials import Trial, detect_server_version
+from sim.scenarios.playable import adapt_plan_to_real_servers, generate_playable_plan
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import run
 from sim.search.shrinking import shift_events_earlier

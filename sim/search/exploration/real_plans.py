@@ -1,9 +1,10 @@
-"""Turns the plans of the ``fuzz`` scenario into plans for servers whose timeouts cannot be shortened.
+"""Turns the plans of the ``fuzz`` scenario into plans for nats-server, whose timeouts cannot be shortened.
 
 Every time of a plan is stretched. Streams and consumers get further settings from the generator of the conformance
 suite, which reads the server's own field tables. A field that is added to the server is therefore drawn here too.
 """
 
+from collections.abc import Iterator
 from typing import Final
 
 from msgspec.structs import asdict, replace
@@ -16,11 +17,16 @@ from refjs.core.api_json.stream_config_request import STREAM_CONFIG
 from refjs.core.types.release_behaviour import ReleaseBehaviour
 from refjs.core.types.rng import Rng
 from refjs.core.types.units import MILLISECOND
-from refjs.support.release_names import NEWEST
+from refjs.support.release_names import NEWEST, build_api_profile, version_of
 from sim import faults as f
 from sim.clients.workload import stream_config_of
+from sim.deployments.real.route_cues import VISIBLE_CUES
+from sim.nats_server.builder import read_checkout_release
+from sim.nats_server.disk import FILE_EVENTS
 from sim.plans import actions as a
+from sim.plans.conditions import RESTARTS
 from sim.plans.plan import Plan
+from sim.plans.server_choice import ServerChoice
 from sim.scenarios.coincidences import with_timed_fault_pattern
 from sim.scenarios.field_generator import generate_fault_or_action
 from sim.scenarios.options import Config, consumer_config_if_accepted, stream_config_if_accepted
@@ -34,7 +40,8 @@ _STRETCH: Final = 6
 _HEAL_MAX_MS: Final = 45_000
 _RECOVERY_MS: Final = 50_000
 """The time for two elections of the meta leader, two of a stream's leader, and the clients' retries."""
-_FIRST_FAULT_MS: Final = 3_000
+_FORMED_MS: Final = 3_000
+"""The time by which a new cluster has usually elected its meta leader."""
 _ODDS: Final = 0.3
 """The probability that a plan uses a setting from the field tables."""
 _DURATIONS: Final = ("ack_wait", "priority_timeout", "backoff")
@@ -58,38 +65,54 @@ _NOT_FOR_CONSUMERS: Final = frozenset({
 })  # fmt: skip
 
 
-def generate_real_time_plan(rng: Rng, profile: ReleaseBehaviour, *, can_upgrade: bool) -> Plan:
-    """Return a plan for a cluster of the release ``profile``. It may have faults that only the simulator can play."""
+def generate_real_plans(rng: Rng, server: ServerChoice, upgrade_to: str = "") -> Iterator[Plan]:
+    """Yield plans for ``server`` that a correct cluster survives. Some upgrade servers, if ``upgrade_to`` is given."""
+    release = read_checkout_release(server.checkout) if server.checkout else server.release or NEWEST
+    behaviour = build_api_profile(min(release, upgrade_to or release, key=version_of))
+    while True:
+        plan = _generate_plan(rng, behaviour, upgrade_to)
+        if plan.faults and _is_survivable_on_any_server(plan):
+            yield server.apply(plan)
+
+
+def _generate_plan(rng: Rng, profile: ReleaseBehaviour, upgrade_to: str) -> Plan:
     while True:
         plan = with_timed_fault_pattern(rng, generate_complete_plan(rng))
-        servers, heal_ms = (plan.setup or Setup()).servers, _stretch_time(plan.heal_ms) + _FIRST_FAULT_MS
+        servers, heal_ms = (plan.setup or Setup()).servers, _stretch_time(plan.heal_ms)
         actions = [each for each in plan.clients or () if not isinstance(each, a.Examination | a.Send)]
         if servers > 1 and heal_ms <= _HEAL_MAX_MS and all(_is_supported(each, profile) for each in actions):
             break
-    scope, faults = plan_names_and_time_range(plan), list(plan.faults)
+    scope, clients = plan_names_and_time_range(plan), a.client_names(tuple(actions))
+    actions = [each for each in actions if not isinstance(each, a.Crash) or each.client in clients]
+    faults = [each for each in plan.faults if _can_be_judged(each) and {*each.named_clients()} <= {*clients}]
     if rng.below(3) == 0:  # Snapshots and recovery from damage need these faults, which the generator seldom draws.
         restarts: tuple[type[f.Fault], ...] = f.LameDuck, f.BitFlips, f.BitFlips, f.LostDisk
         faults.append(generate_fault_or_action(rng, pick_one(rng, restarts), scope))
-    if can_upgrade and rng.below(3) == 0:
-        faults.append(generate_fault_or_action(rng, f.Upgrade, scope, release=NEWEST, lasting_ms=1_500))
-    # Known first leaders give the named servers the same roles in each replay.
-    handovers = (f.HandOver(_FIRST_FAULT_MS // 2, 0, stream, to="n1") for stream in scope.streams)
-    stretched = [_stretch_step(each, _FIRST_FAULT_MS) for each in faults]
+    if upgrade_to and rng.below(3) == 0:
+        faults.append(generate_fault_or_action(rng, f.Upgrade, scope, release=upgrade_to, lasting_ms=1_500))
     draft = Draft(rng.below(1 << 32), 0, profile, {Option.BOUNDARIES: False, Option.TIME: False})
-    clients = _add_drawn_settings(draft, [_stretch_settings(_stretch_step(each, 0)) for each in actions])
+    stretched = _add_drawn_settings(draft, [_stretch_settings(_stretch_step(each)) for each in actions])
     latency_ns = pick_one(rng, (1, 5, 20)) * MILLISECOND  # A high latency widens the windows for races.
-    sync_interval, tags = pick_one(rng, ("", "", "always")), (plan.setup or Setup()).tags
-    setup = Setup(servers, latency_ns, tags=tags, sync_interval=sync_interval)
-    return Plan(heal_ms, heal_ms + _RECOVERY_MS, (*handovers, *stretched), clients, setup, "fuzz", rng.below(1 << 32))
+    sync_interval, tags = pick_one(rng, ("", "10s", "always", "always")), (plan.setup or Setup()).tags
+    setup = Setup(servers, latency_ns, tags=tags, sync_interval=sync_interval, real=True)
+    steps = tuple(map(_stretch_step, faults)), stretched
+    return Plan(heal_ms, heal_ms + _RECOVERY_MS, *steps, setup, "fuzz", rng.below(1 << 32))
 
 
-def is_survivable_on_any_server(plan: Plan) -> bool:
+def _can_be_judged(fault: f.Fault) -> bool:
+    """Return whether a fault can strike nats-server, and leaves it no choice about what to keep."""
+    if isinstance(fault, f.Ambush):
+        return fault.cue in (*VISIBLE_CUES, *FILE_EVENTS)
+    return not isinstance(fault, f.Upgrade | f.Quota | f.Reconfigure)
+
+
+def _is_survivable_on_any_server(plan: Plan) -> bool:
     """Count each removed peer as a lost disk, and each restart too if a stream is in memory."""
     actions = plan.clients or ()
     losses = [each.server for each in actions if isinstance(each, a.RemovePeer)]
     if any(isinstance(each, a.AddStream) and each.config.get("storage") == "memory" for each in actions):
         for fault in plan.faults:
-            if isinstance(fault, f.Kill | f.LameDuck | f.RollingRestart | f.Upgrade | f.Reconfigure | f.BitFlips):
+            if isinstance(fault, RESTARTS):
                 losses += fault.servers()
             elif isinstance(fault, f.Ambush) and fault.blow not in (f.Blow.PARTITION, f.Blow.PAUSE):
                 return False
@@ -105,13 +128,12 @@ def _is_supported(action: a.Action, profile: ReleaseBehaviour) -> bool:
 
 
 def _stretch_time(at_ms: int) -> int:
-    """Leave out the first election, because a real plan begins when the cluster has a meta leader."""
-    return max(0, at_ms - BEGIN_MS) * _STRETCH
+    return _FORMED_MS + max(0, at_ms - BEGIN_MS) * _STRETCH
 
 
-def _stretch_step[Timed: f.Fault | a.Action](step: Timed, delay_ms: int) -> Timed:
+def _stretch_step[Timed: f.Fault | a.Action](step: Timed) -> Timed:
     times = {name: value * _STRETCH for name, value in asdict(step).items() if name.endswith("_ms")}
-    return replace(step, **times | {"at_ms": _stretch_time(step.at_ms) + delay_ms})
+    return replace(step, **times | {"at_ms": _stretch_time(step.at_ms)})
 
 
 def _stretch_settings(action: a.Action) -> a.Action:

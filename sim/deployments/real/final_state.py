@@ -6,28 +6,25 @@ The routes are closed while the replicas are read, so that no server can answer 
 from collections.abc import Iterable
 from dataclasses import replace
 from functools import partial
-from typing import Final, final
+from typing import Any, Final, final
 
 import msgspec
 
 from refjs.core.types.time_text import parse_time
 from refjs.core.types.units import SECOND, Nanos
 from refjs.core.wire.client import MsgReceived
-from refjs.testing.sockets import LOOPBACK
 from sim.clients.application import API_TIMEOUT_NS, Application
 from sim.clients.info_responses import Placement, StreamState
-from sim.clients.real_time import DirectDialer, Live
 from sim.clients.replica_reader import ReplicaReader
-from sim.clients.session import Answer
+from sim.clients.session import Answer, Caller
+from sim.deployments.real.fleet import Fleet
+from sim.deployments.real.monitoring import StreamDetail, fetch_jsz_pages
 from sim.histories.history import History
 from sim.histories.records import Listed, Observed, Placed, Position, Record
-from sim.real.fleet import Fleet
-from sim.real.monitoring import StreamDetail
+from sim.world.scheduler import Line
 from sim.world.server import ProcessState
 from sim.world.world import NEVER
 
-END_OF_RUN: Final = "The test has ended. It now closes all routes to read the replicas.\n"
-"""A line for the servers' logs, because the servers warn about the closed routes."""
 _ATTEMPTS: Final = 3
 _SETTLE_NS: Final[Nanos] = 4 * SECOND
 """The pause before replicas that differ are read again. They may differ because a message has just expired."""
@@ -46,43 +43,44 @@ class _Info(msgspec.Struct, frozen=True):
 class FinalState:
     """Reads the running servers of a fleet. Every record gets the time ``at``, which is the end of the run."""
 
-    def __init__(self, live: Live, fleet: Fleet, at: Nanos) -> None:
+    def __init__(self, fleet: Fleet[Any], at: Nanos) -> None:
         self.notes: list[str] = []
-        self._live = live
+        self._loop = fleet.loop
         self._fleet = fleet
         self._at = at
         self._hosts = [host for host in fleet.remaining_hosts if host.life is ProcessState.RUNNING]
-        addresses = {host.name: (LOOPBACK, host.ports.client) for host in self._hosts}
-        self._app = Application(live, DirectDialer(live, addresses), History(live), tuple(addresses))
-        self._session = self._app.create_session("final", lambda: None) if addresses else None
+        names = tuple(host.name for host in self._hosts)
+        self._app = Application(fleet.loop, self, History(fleet.loop), names)
+        self._session = self._app.create_session("final", lambda: None) if names else None
         self._infos: dict[str, _Info] = {}
+
+    def dial(self, caller: Caller, server: str) -> Line:
+        """Open a connection for one of the readers."""
+        return self._fleet.connect_directly(caller, server)
 
     def collect_records(self, streams: Iterable[str]) -> list[Record]:
         """Return the records of the final state. ``streams`` names the streams that the plan created."""
         if self._session is None:
             return []
-        self._session.domains = self._fleet.domains
+        self._session.domains = self._fleet.locations.domains
         self._session.connect_with_retries()
-        self._live.run_until(
-            self._live.now + API_TIMEOUT_NS,
+        self._loop.run_until(
+            self._loop.now + API_TIMEOUT_NS,
             unless=lambda: bool(self._session and self._session.is_connected_and_subscribed),
         )
         names = {*streams, *(name for page in self._read_jsz_streams().values() for name in page or ())}
         for name in sorted(names):
             self._fetch_info_and_allow_direct(name)
         self._session.crash()
-        for host in self._hosts:
-            with host.log.open("a", encoding="utf-8") as log:
-                log.write(END_OF_RUN)
-        with self._fleet.relay.block_all_routes():
+        with self._fleet.block_all_routes():
             held, copies = self._read_replicas()
         for attempt in range(_ATTEMPTS - 1):
             states = {(stream, (each.last_seq, each.digest)) for (_, stream), each in copies.items() if each}
             # A nats-server follower starts to answer direct gets a few seconds after it has caught up.
             if len(states) == len(dict(states)) and (attempt or all(copies.values())):
                 break
-            self._live.run_until(self._live.now + _SETTLE_NS)
-            with self._fleet.relay.block_all_routes():
+            self._loop.run_until(self._loop.now + _SETTLE_NS)
+            with self._fleet.block_all_routes():
                 held, copies = self._read_replicas()
         placed = [Placed(self._at, name, self._stream_replica_servers(name)) for name in self._infos]
         return [*self._build_content_records(held, copies), *self._build_consumer_position_records(held), *placed]
@@ -93,11 +91,11 @@ class FinalState:
         for _ in range(_ATTEMPTS):
             answers: list[Answer] = []
             self._session.request(f"$JS.API.STREAM.{subject}".encode(), body, answers.append, timeout_ns=_SETTLE_NS)
-            self._live.run_until(NEVER, unless=partial(bool, answers))
+            self._loop.run_until(NEVER, unless=partial(bool, answers))
             if isinstance(answers[0], MsgReceived) and answers[0].payload:
                 return msgspec.json.decode(answers[0].payload, type=_Info)
             self._session.switch_to_next_server()
-            self._live.run_until(self._live.now + SECOND)
+            self._loop.run_until(self._loop.now + SECOND)
         return _Info()
 
     def _fetch_info_and_allow_direct(self, stream: str) -> None:
@@ -109,10 +107,10 @@ class FinalState:
                 self._request_with_failover(
                     f"UPDATE.{stream}", msgspec.json.encode(info.config | {"allow_direct": True})
                 )
-                self._live.run_until(self._live.now + _SETTLE_NS)
+                self._loop.run_until(self._loop.now + _SETTLE_NS)
 
     def _stream_replica_servers(self, stream: str) -> tuple[str, ...]:
-        if (domain := self._fleet.domains.get(stream, "")) in self._fleet.setup.leaf_node_names:
+        if (domain := self._fleet.locations.domains.get(stream, "")) in self._fleet.setup.leaf_node_names:
             return (domain,)
         if self._fleet.is_cluster:
             return tuple(sorted(self._infos[stream].cluster.member_names(self._fleet.all)))
@@ -120,7 +118,7 @@ class FinalState:
 
     def _read_jsz_streams(self) -> dict[str, dict[str, StreamDetail] | None]:
         """Return the streams on each server's ``/jsz`` page, or None for a server without that page."""
-        return {name: page and page.streams_by_name() for name, page in self._fleet.fetch_jsz_pages(self._live).items()}
+        return {name: page and page.streams_by_name() for name, page in fetch_jsz_pages(self._fleet).items()}
 
     def _read_replicas(self) -> tuple[dict[str, dict[str, StreamDetail]], dict[tuple[str, str], Observed | None]]:
         """Return the streams that each server holds, and each copy by server and stream, or None if it is unreadable.
@@ -136,12 +134,14 @@ class FinalState:
             for server, streams in held.items()
             for name, detail in streams.items()
         ]
-        self._live.run_until(NEVER, unless=lambda: all(reader.has_finished for reader in readers))
+        self._loop.run_until(NEVER, unless=lambda: all(reader.has_finished for reader in readers))
         copies: dict[tuple[str, str], Observed | None] = {}
         for reader in readers:
             state = held[reader.server][reader.stream].state
             copy = reader.close_and_return_replica(self._at, None if pages[reader.server] is None else state.last_seq)
-            is_busy = bool(state.messages) and parse_time(state.last_ts) > self._live.epoch_ns + self._live.now - SECOND
+            is_busy = (
+                bool(state.messages) and parse_time(state.last_ts) > self._fleet.epoch_ns + self._loop.now - SECOND
+            )
             copies[reader.server, reader.stream] = copy and msgspec.structs.replace(copy, busy=is_busy)
         return held, copies
 
@@ -177,7 +177,9 @@ class FinalState:
                 name for name in known if name not in self._infos or server not in self._stream_replica_servers(name)
             }
             domain, names = self._fleet.setup.find_domain(server), sorted({*streams, *elsewhere, *consumers})
-            listed = [name for name in names if self._fleet.domains.get(name.partition("/")[0], domain) == domain]
+            listed = [
+                name for name in names if self._fleet.locations.domains.get(name.partition("/")[0], domain) == domain
+            ]
             records.append(Listed(self._at, server, tuple(listed)))
         return records
 
@@ -190,7 +192,7 @@ class FinalState:
                 consumer.delivered.stream_seq,
                 consumer.ack_floor.stream_seq,
                 stream.state.last_seq,
-                consumer.config.opt_start_seq,
+                consumer.config.get("opt_start_seq", 0),
                 consumer.delivered.consumer_seq,
             )
             for server, streams in held.items()

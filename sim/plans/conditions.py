@@ -6,11 +6,19 @@ from sim import faults as f
 from sim.plans import actions as a
 from sim.plans.plan import Plan
 
+RESTARTS: Final = (
+    f.Kill, f.RollingRestart, f.LameDuck, f.BitFlips, f.Truncation, f.StaleRestore, f.LostDisk, f.Upgrade,
+    f.PowerFailure, f.Reconfigure, f.Rekey, f.DiskFull, f.MisdirectedWrites,
+)  # fmt: skip
+"""The faults that always restart their servers."""
 _CONDITIONS: Final[dict[str, tuple[type[object], ...]]] = {
-    "damaged files": (f.BitFlips, f.Truncation, f.StaleRestore),
+    "damaged files": (f.BitFlips, f.Truncation, f.StaleRestore, f.MisdirectedWrites),
+    "a full disk": (f.DiskFull,),
+    "a new key": (f.Rekey,),
+    "a wrong clock": (f.ClockJump, f.ClockDrift),
     "a lost disk": (f.LostDisk,),
-    "a restart": (f.Kill, f.RollingRestart, f.LameDuck, f.BitFlips, f.LostDisk, f.Upgrade),
-    "an unreachable server": (f.Partition, f.Pause, f.Clog, f.Bridge),
+    "a restart": RESTARTS,
+    "an unreachable server": (f.Partition, f.Pause, f.Clog, f.Bridge, f.Ring, f.Swizzle),
     "an upgrade": (f.Upgrade,),
     "a membership change": (a.Scale, a.RemovePeer, f.Move, f.Replace, f.Reshape, f.Decommission),
     "a purge": (a.Purge,),
@@ -26,6 +34,9 @@ def list_fault_kinds_and_features(plan: Plan) -> frozenset[str]:
     """Return the kinds of fault and the features in a plan. Those of a shrunk plan approximate a failure's cause."""
     steps = (*plan.faults, *(plan.clients or ()))
     found = {name for name, kinds in _CONDITIONS.items() if any(isinstance(step, kinds) for step in steps)}
+    if any(map(_cuts_power, plan.faults)):
+        is_synced = plan.setup is not None and plan.setup.sync_interval == "always"
+        found.add("a power failure with sync_interval always" if is_synced else "a power failure before an fsync")
     for step in steps:
         match step:
             case f.Ambush():
@@ -39,3 +50,8 @@ def list_fault_kinds_and_features(plan: Plan) -> frozenset[str]:
             case _:
                 pass
     return frozenset(found)
+
+
+def _cuts_power(fault: f.Fault) -> bool:
+    is_ambush = isinstance(fault, f.Ambush) and fault.blow is f.Blow.POWER_FAILURE
+    return is_ambush or isinstance(fault, f.PowerFailure) or (isinstance(fault, f.RollingRestart) and fault.power)

@@ -14,6 +14,7 @@ import msgspec
 from refjs.core.cluster.groups.logs import META
 from refjs.support.wording import format_count, join_with_and
 from sim.checkers.catalogue import PROPERTY_IDS
+from sim.checkers.deletions import correct_stream_deletions
 from sim.checkers.evidence import Evidence, collect
 from sim.checkers.leadership import election_deadline, leaders_at
 from sim.checkers.lost_messages import count_lost_messages
@@ -21,44 +22,42 @@ from sim.checkers.uptimes import servers_running_at_end
 from sim.checkers.verdict import CheckResult, Kind, Verdict, seconds, time_of_violation
 from sim.histories.history import History
 from sim.histories.records import Completed, Outcome, Pulled, Sized
-from sim.real.deletions import correct_stream_deletions
 from sim.scenarios.run_checks import check_run
 from sim.world.world import NEVER
 
 
 class HarmType(NamedTuple):
-    """``sentence`` has a placeholder for a count of ``noun``. ``check`` is a function in ``script_parts``, if any."""
+    """``sentence`` has a placeholder for a count of ``noun``."""
 
     properties: tuple[str, ...]
     sentence: str
     noun: str
-    check: str = ""
 
 
 HARM_TYPES: Final = {
-    "crash": HarmType(("server",), "A server process exited on its own {}", "time", "find_exits"),
-    "vanished": HarmType(
-        ("M1",), "A server lost the stream or consumer of {}", "confirmed creation", "find_missing_assets"
-    ),
-    "lost": HarmType(("P3", "W1", "W2"), "At least one replica lost {}", "acknowledged message", "find_lost"),
-    "reused": HarmType(("P2",), "A sequence number was reused for {}", "message", "find_reused_sequences"),
-    "diverged": HarmType(("R11",), "The replicas of a stream differ in {}", "message", "find_differences"),
-    "partial-batch": HarmType(("P10",), "A stream stored only part of {}", "atomic batch", "find_partial_batches"),
-    "lost-update": HarmType(("P7",), "A stream accepted {} with a stale revision", "write", "find_lost_updates"),
-    "phantom": HarmType(("P4",), "A stream holds a refused or extra copy of {}", "message", "find_duplicates"),
+    "crash": HarmType(("server",), "A server process crashed or hung {}", "time"),
+    "vanished": HarmType(("M1",), "A server lost the stream or consumer of {}", "confirmed creation"),
+    "lost": HarmType(("P3", "W1", "W2"), "At least one replica lost {}", "acknowledged message"),
+    "reused": HarmType(("P2",), "A sequence number was reused for {}", "message"),
+    "diverged": HarmType(("R11",), "The replicas of a stream differ in {}", "message"),
+    "partial-batch": HarmType(("P10",), "A stream stored only part of {}", "atomic batch"),
+    "lost-update": HarmType(("P7",), "A stream accepted {} with a stale revision", "write"),
+    "phantom": HarmType(("P4",), "A stream holds a refused or extra copy of {}", "message"),
     "reordered": HarmType(("P1", "P5"), "A stream stored {} out of order", "message"),
     "undeleted": HarmType(("P11", "M6"), "The cluster undid {}", "confirmed removal"),
-    "bad-copy": HarmType(("P12",), "A mirror or source differs from its origin on {}", "server", "find_bad_copies"),
-    "redelivered": HarmType(("C6",), "A consumer made {} after a confirmed ack", "delivery", "find_redeliveries"),
-    "leaderless": HarmType(("L1",), "The cluster left {} without a leader", "Raft group", "find_leaderless"),
-    "behind": HarmType(("L2",), "A replica stayed {} behind its peers", "message", "find_lagging"),
-    "undelivered": HarmType(("C4",), "A consumer failed to deliver {}", "message", "find_undelivered"),
-    "unanswered": HarmType(("L3",), "The healed cluster did not serve {}", "request", "find_unserved"),
-    "retained": HarmType(("W3",), "A stream kept {} after the last ack", "message", "find_retained"),
-    "duplicate": HarmType(("P6",), "Deduplication failed for {}", "publish", "find_duplicates"),
+    "bad-copy": HarmType(("P12",), "A mirror or source differs from its origin on {}", "server"),
+    "redelivered": HarmType(("C6",), "A consumer made {} after a confirmed ack", "delivery"),
+    "leaderless": HarmType(("L1",), "The cluster left {} without a leader", "Raft group"),
+    "behind": HarmType(("L2",), "A replica stayed {} behind its peers", "message"),
+    "undelivered": HarmType(("C4",), "A consumer failed to deliver {}", "message"),
+    "unanswered": HarmType(("L3",), "The healed cluster did not serve {}", "request"),
+    "retained": HarmType(("W3",), "A stream kept {} after the last ack", "message"),
+    "duplicate": HarmType(("P6",), "Deduplication failed for {}", "publish"),
     "unnumbered": HarmType((), "A stream acknowledged {} without a sequence number", "duplicate"),
 }
 """The types of harm by name, with the worst first."""
+HARMFUL: Final = frozenset(name for harm in HARM_TYPES.values() for name in harm.properties)
+"""The properties that hold for any JetStream server."""
 
 
 @final
@@ -70,20 +69,16 @@ class Harm(msgspec.Struct, frozen=True):
     sentence: str
     example: str
 
+    @property
+    def property_id(self) -> str:
+        """The property that ``example`` violates."""
+        return self.example.partition(":")[0]
+
 
 def find_harms(history: History, result: CheckResult) -> list[Harm]:
     """Return the harms of a run, with the worst first. A loss that no cluster could prevent is not a harm."""
-    if unnumbered := [each for each in history.records if _is_ack_without_sequence(each)]:
-        # The checkers would report a message with the sequence 0 as lost, and that sequence as reused.
-        unknown = partial(msgspec.structs.replace, outcome=Outcome.UNKNOWN, duplicate=False)
-        rest = History(records=[unknown(each) if _is_ack_without_sequence(each) else each for each in history.records])
-        sentence = HARM_TYPES["unnumbered"].sentence.format(format_count(len(unnumbered), "duplicate"))
-        example = f"P2: at {seconds(unnumbered[0].at)}, {unnumbered[0].client} got an ack with the sequence 0"
-        return [
-            *find_harms(rest, _recheck_corrected_history(rest, result)),
-            Harm("unnumbered", Kind.SAFETY, f"{sentence}.", example),
-        ]
-    if (corrected := correct_stream_deletions(history)) is not history:
+    unnumbered = [each for each in history.records if _is_ack_without_sequence(each)]
+    if (corrected := _correct_history(history)) is not history:
         history, result = corrected, _recheck_corrected_history(corrected, result)
     violated = [each for each in result.verdicts if each.kind not in (Kind.OK, Kind.ALLOWED_LOSS)]
     evidence, harms = collect(history, without_deleted=True), list[Harm]()
@@ -96,7 +91,38 @@ def find_harms(history: History, result: CheckResult) -> list[Harm]:
             first, sentence = verdicts[0], harm.sentence.format(format_count(count, harm.noun))
             example = _max_replica_lag(evidence)[1] if name == "behind" else first.findings[0]
             harms.append(Harm(name, first.kind, f"{sentence}.", f"{first.property_id}: {example}"))
+    if unnumbered:
+        sentence = HARM_TYPES["unnumbered"].sentence.format(format_count(len(unnumbered), "duplicate"))
+        example = f"P2: at {seconds(unnumbered[0].at)}, {unnumbered[0].client} got an ack with the sequence 0"
+        harms.append(Harm("unnumbered", Kind.SAFETY, f"{sentence}.", example))
     return harms
+
+
+def keep_harmful_violations(history: History, result: CheckResult) -> CheckResult:
+    """Return the verdicts on nats-server, in which a property is violated only if ``find_harms`` finds its harm."""
+    harms = find_harms(history, result)
+    harmed = {name for harm in harms for name in HARM_TYPES[harm.name].properties}
+    if (corrected := _correct_history(history)) is not history:
+        result = _recheck_corrected_history(corrected, result)
+
+    def judge(verdict: Verdict) -> Verdict:
+        if verdict.property_id == "P2" and verdict.ok and harms and harms[-1].name == "unnumbered":
+            return replace(verdict, kind=Kind.SAFETY, findings=(harms[-1].example.removeprefix("P2: "),))
+        is_harmless = verdict.property_id in HARMFUL - harmed and verdict.kind is not Kind.ALLOWED_LOSS
+        return replace(verdict, kind=Kind.OK, findings=(), latest=()) if is_harmless else verdict
+
+    return CheckResult(tuple(map(judge, result.verdicts)))
+
+
+def _correct_history(history: History) -> History:
+    """Return a history without the replies that would mislead the checkers, or ``history`` if it has none."""
+    if any(map(_is_ack_without_sequence, history.records)):
+        # The checkers would report a message with the sequence 0 as lost, and that sequence as reused.
+        unknown = partial(msgspec.structs.replace, outcome=Outcome.UNKNOWN, duplicate=False)
+        history = History(
+            records=[unknown(each) if _is_ack_without_sequence(each) else each for each in history.records]
+        )
+    return correct_stream_deletions(history)
 
 
 def _recheck_corrected_history(history: History, result: CheckResult) -> CheckResult:

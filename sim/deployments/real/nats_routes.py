@@ -1,12 +1,12 @@
 """Recognises Raft events in the uncompressed route traffic of nats-server 2.10 to 2.15.
 
-Reproduction scripts include this code, so it uses only the standard library. Events have the names of ``Cue``.
+Events have the names of ``Cue``.
 """
-
-from __future__ import annotations
 
 import struct
 from collections.abc import Iterator
+
+from sim.world.message_text import Frame, label_client_data
 
 APPEND_HEADER = struct.Struct("<8xQQ16xH")  # the term, the commit index and the number of entries
 ENTRY_HEADER = struct.Struct("<IB")  # the size, which includes the type, and the type
@@ -53,6 +53,24 @@ def events_in_route_message(subject: bytes, body: bytes, groups: dict[bytes, tup
             at, count = at + 4 + size, count - 1
             if kind in ENTRY_EVENTS:
                 yield ENTRY_EVENTS[kind]
+
+
+def label_route_data(data: bytes) -> Frame:
+    """Return the label for one write to a route, by the first Raft message in it."""
+    subject, _, rest = data[data.find(b"$NRG.") :].partition(b" ")
+    head, _, rest = rest.partition(b"\r\n")
+    size = head.rpartition(b" ")[2]
+    body = rest[: int(size[:10])] if size.isdigit() else b""
+    kind, _, group = subject.removeprefix(b"$NRG.").decode(errors="replace").partition(".")
+    if kind == "V" or (kind == "R" and len(body) == VOTE_SIZE):
+        return Frame("vote", f"{group}: vote request" if kind == "V" else "yes" if body[-1] & 1 else "no")
+    if kind == "R" and len(body) == APPEND_RESPONSE_SIZE:
+        return Frame("stored" if body[-1] else "rejected", "term {}, index {}".format(*struct.unpack_from("<QQ", body)))
+    if kind in ("AE", "CR") and len(body) >= APPEND_HEADER.size:
+        term, commit, count = APPEND_HEADER.unpack_from(body)
+        return Frame("entries" if count else "heartbeat", f"{group}: term {term}, {count} entries, committed {commit}")
+    is_routed = data.startswith((b"RMSG", b"HMSG", b"LMSG")) and b" $SYS." not in data.partition(b"\r\n")[0]
+    return Frame("routed" if is_routed else "gossip", label_client_data(data).text)
 
 
 def new_term_or_commit_events(

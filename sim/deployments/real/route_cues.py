@@ -1,13 +1,14 @@
 """Turns the route traffic of real servers into the events that trigger an ``ambush``."""
 
 from collections.abc import Iterator
+from functools import partial
 from typing import Final, final
 
 from refjs.core.cluster.routes.frames import MessageBatch, RouteParser
 from refjs.core.cluster.routes.messages import GroupMessage
 from refjs.core.raft import messages as raft
 from refjs.testing.route_proxy import Tap
-from sim.real.nats_routes import consume_route_events, new_term_or_commit_events
+from sim.deployments.real.nats_routes import consume_route_events, new_term_or_commit_events
 from sim.world.cues import Cue, Cues
 
 VISIBLE_CUES: Final = (
@@ -24,11 +25,15 @@ class RouteCues:
     def __init__(self, cues: Cues) -> None:
         self.seen: set[Cue] = set()
         self._cues = cues
+        for cue in Cue:
+            cues.add_listener(cue, partial(self._note_cue, cue))
         self._groups: dict[bytes, tuple[int, int]] = {}
+
+    def _note_cue(self, cue: Cue, _server: str) -> None:
+        self.seen.add(cue)
 
     def emit(self, cue: Cue, server: str) -> None:
         """Report an event on a server."""
-        self.seen.add(cue)
         self._cues.emit(cue, server)
 
     def create_route_reader(self) -> Tap:
