@@ -5,7 +5,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final, final
 
-from refjs.core.types.units import MICROSECOND, SECOND, Nanos
+from refjs.core.types.units import MICROSECOND, MILLISECOND, SECOND, Nanos
 from sim.nats_server.disk import FILE_EVENTS, Disk
 from sim.nats_server.process import CONFIG, SPIN_NS, ServerProcess
 from sim.nats_server.records import Kind, Record, encode_record
@@ -19,6 +19,9 @@ from sim.world.world import NEVER, Action, World
 STORE: Final = "store"
 _WAKE_NS: Final[Nanos] = 50 * MICROSECOND
 """The time from an input to its step. The inputs of that time share the step, so that their goroutines can race."""
+_START_NS: Final[Nanos] = 5 * MILLISECOND
+_START_SPREAD_NS: Final[Nanos] = 55 * MILLISECOND
+"""Servers that started at the same instant would dial each other at once, and close all their routes as duplicates."""
 _SHUTDOWN_NS: Final[Nanos] = 10 * SECOND
 _LOG_MAX: Final = 16 << 20
 _CRASH: Final = re.compile(rb"^(panic: |fatal error: |SIGQUIT).*", re.MULTILINE)
@@ -75,7 +78,8 @@ class ServerHost:
             self._process = ServerProcess(self.program, self._folder, self._rng, self._read_clock(), self._wall_offset)
             self.life, self.sockets.has_power, self._log_start = ProcessState.RUNNING, True, len(self.log)
             self._world.cues.emit(Cue.STARTS, self.name)
-            self._schedule_step()
+            self._is_step_due = True
+            self._world.after(_START_NS + self._rng.below(_START_SPREAD_NS), self._take_step)
 
     def kill(self) -> None:
         """Kill the process. The operating system closes its connections, and keeps its writes."""
