@@ -21,6 +21,7 @@ from sim.histories.response import read_response
 FLOOR_EVERY_NS: Final[Nanos] = 2 * SECOND
 _TIMEOUT_NS: Final[Nanos] = 30 * SECOND
 """How long the administrator keeps retrying a one-off request, such as a purge."""
+_TIMEOUTS_MAX: Final = 4
 _UNAVAILABLE: Final = 503
 _TAKEN: Final = "stream name already in use"
 
@@ -59,6 +60,7 @@ class Administrator:
         self._in_doubt = False  # whether any attempt at the current request got no response
         self._last_error = "no answer"
         self._desired = 0
+        self._timeouts = 0
 
     def start(self) -> None:
         """Connect to a server and start sending requests."""
@@ -86,6 +88,7 @@ class Administrator:
             if agreed:
                 self._app.history.complete(self._session.name, operation, Outcome.OK, attempts=attempts)
             elif number == self._desired:
+                self._leave_silent_server(answer)
                 again = partial(self._send_until_ok_or_superseded, number, operation, subject, body, attempts + 1)
                 self._app.world.after(SECOND, again)
 
@@ -143,7 +146,15 @@ class Administrator:
             self._last_error = response.error.description
         elif answer in {NoAnswer.TIMED_OUT, NoAnswer.DISCONNECTED}:
             self._in_doubt = True
+        self._leave_silent_server(answer)
         self._app.world.after(RETRY_NS, self._send_next_request)
+
+    def _leave_silent_server(self, answer: Answer) -> None:
+        """A machine without power closes no connection, so only its silence shows that it is gone."""
+        self._timeouts = self._timeouts + 1 if answer is NoAnswer.TIMED_OUT else 0
+        if self._timeouts == _TIMEOUTS_MAX:
+            self._timeouts = 0
+            self._session.switch_to_next_server()
 
     def _record_ack_floor_and_poll_again(self, consumer: str, answer: Answer) -> None:
         if answer is NoAnswer.TIMED_OUT:

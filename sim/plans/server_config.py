@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from refjs.configuration.parser import parse_text
-from refjs.configuration.values import ConfigError, Content, Date
+from refjs.configuration.values import ConfigError, Content, Date, ScaledInteger
 from refjs.support.bad_input import BadInputError
 from refjs.support.input_files import read_text_file
 
@@ -85,7 +85,9 @@ def convert_to_plain_data(content: Content) -> object:
         return {name: convert_to_plain_data(value.content) for name, value in kept.items()}
     if isinstance(content, list):
         return [convert_to_plain_data(value.content) for value in content]
-    return content.text if isinstance(content, Date) else content
+    return (
+        content.text if isinstance(content, Date) else int(content) if isinstance(content, ScaledInteger) else content
+    )
 
 
 def select_settings(given: object) -> Selection:

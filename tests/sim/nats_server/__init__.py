@@ -1,0 +1,1 @@
+"""Tests of nats-server in simulated time."""
