@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, assert_never, final
 import msgspec
 
 from refjs.core.types.time_text import format_time
-from refjs.core.types.units import MILLISECOND
+from refjs.core.types.units import MILLISECOND, Nanos
 from sim.clients.administrator import Administrator
 from sim.clients.application import Application
 from sim.clients.applications import Publisher, Worker
@@ -104,9 +104,12 @@ class Workload:
         self._configs: dict[str, dict[str, object]] = {}
         self._vector_clients: deque[VectorClient | TracePlayer | BackupClient | ConcurrentAdmin | Surveyor] = deque()
 
-    def start(self) -> None:
-        """Schedule every action of the plan."""
-        self._administrator.start()
+    def start(self, administrator_delay_ns: Nanos = 0) -> None:
+        """Schedule every action of the plan. API requests wait until the administrator has connected."""
+        if administrator_delay_ns:
+            self._app.world.after(administrator_delay_ns, self._administrator.start)
+        else:
+            self._administrator.start()
         for action in self._actions:
             self._app.world.at(action.at_ms * MILLISECOND, partial(self._run_action, action))
 

@@ -128,8 +128,9 @@ class _Journal:
         """
         if run.shrunk_from:
             del self._shrinking[run.shrunk_from]
-            with progress.paused():
-                self._print_failing_run(run, self._save_failing_plan(run))
+            if run.is_new_failure:
+                with progress.paused():
+                    self._print_failing_run(run, self._save_failing_plan(run))
             return
         self.runs[run.kind, run.violated_properties] += 1
         if run.is_new_failure:
@@ -184,5 +185,8 @@ class _Journal:
         faults, publishes, _, _ = plan_size(run.plan)
         small = f"{format_count(faults, 'fault')} and {format_count(publishes, 'publish')}"
         small += f" ({', '.join(sorted(run.conditions))})" if run.conditions else ""
-        line = f"  {'shrunk to' if run.shrunk_from else 'saved with'} {small}; refjs sim run --plan {path} --story"
+        what = "shrunk to" if run.shrunk_from else "saved with"
+        line = (
+            f"  {run.harm or ', '.join(run.violated_properties)}: {what} {small}; refjs sim run --plan {path} --story"
+        )
         console.print(Text(escape_control_chars(line)))

@@ -98,7 +98,7 @@ class RealCluster:
         self._fleet.on_election = self.monitor.sample_soon
         self._fleet.supervise(self._record_exit)
         self.monitor.start_sampling()
-        self.workload.start()
+        self.workload.start(self._fleet.forming_ns)
 
     def finish(self) -> None:
         """Stop publishers from sending new messages. Workers keep running."""

@@ -55,6 +55,8 @@ class Fleet[M: Machine](ABC):
 
     sample_ns: Nanos
     """The interval at which the servers are asked for their leaders."""
+    forming_ns: Nanos = 0
+    """The time after the start of a plan by which the servers have usually elected a meta leader."""
     loop: EventLoop
     epoch_ns: Nanos
     """The wall-clock time at the start of the run."""

@@ -8,7 +8,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final, final
 
-from refjs.core.types.units import SECOND
+from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.testing.route_proxy import Tap
 from sim.clients.session import Caller
 from sim.deployments.real.fleet import END_OF_RUN, Fleet
@@ -50,6 +50,7 @@ class SimulatedFleet(Fleet[ServerHost]):
 
     sample_ns = 2 * SECOND
     epoch_ns = EPOCH_NS
+    forming_ns = 750 * MILLISECOND
 
     def __init__(self, plan: Plan, network: Network, capture: Capture | None) -> None:
         self.loop = self._world = network.world

@@ -59,7 +59,7 @@ class Execution(msgspec.Struct, frozen=True):
     new: int = 0
     """The number of coverage features that no earlier run had covered."""
     is_new_failure: bool = False
-    """Whether no earlier run failed with a similar violation. Only the first failure of each kind is shrunk."""
+    """Whether no earlier run failed in a similar way. A shrunk run is compared only with other shrunk runs."""
     shrunk_from: str = ""
     """If this run is the result of shrinking, the ``failure_signature`` of the original run."""
     harm: str = ""
@@ -93,6 +93,9 @@ class Execution(msgspec.Struct, frozen=True):
     def explains(self, other: Execution) -> bool:
         """Return whether ``other`` has the same symptom under all of this run's conditions."""
         return self.symptom == other.symptom and self.conditions <= other.conditions
+
+
+type _Work = Task[Callable[[], Execution], Execution, None]
 
 
 def run_plan_with_coverage(plan: Plan) -> Execution:
@@ -188,24 +191,63 @@ def explore(
 
     Closing the generator ends the exploration. ``jobs`` and ``scheduler`` select the workers.
     """
-    known: list[Execution] = []
-    finished = deque[Execution]()
-
-    def play_and_shrink(plan: Plan) -> Task[Callable[[], Execution], Execution, None]:
-        (played,) = yield [partial(playing, plan)]
-        new = corpus.add_plan_if_new_coverage(played.plan, played.coverage, played.cpu_seconds)
-        is_new_failure = played.has_unexcused_violation and not any(each.explains(played) for each in known)
-        finished.append(replace(played, new=new, is_new_failure=is_new_failure))
-        if is_new_failure:
-            known.append(played)
-            for smallest in (yield [partial(shrink_plan, played.plan)] if shrinks else []):
-                known.append(smallest)
-                finished.append(replace(smallest, shrunk_from=played.failure_signature))
-
+    failures = _Failures(corpus, playing, shrinks=shrinks)
     with open_workers(_do_work, jobs, scheduler) as workers:
-        for _ in Loop(workers).take_turns(map(play_and_shrink, generated)):
-            while finished:
-                yield finished.popleft()
+        for tasks in (failures.interleave_shrinking(generated), failures.shrink_the_rest()):
+            for _ in Loop(workers).take_turns(tasks):
+                while failures.finished:
+                    yield failures.finished.popleft()
+
+
+@final
+class _Failures:
+    """Tells new failures from known ones, and gives shrinking at most half of the time while there are new plans."""
+
+    def __init__(self, corpus: Corpus, playing: Callable[[Plan], Execution], *, shrinks: bool) -> None:
+        self.finished = deque[Execution]()
+        self._corpus = corpus
+        self._playing = playing
+        self._shrinks = shrinks
+        self._found: list[Execution] = []
+        self._unshrunk: list[Execution] = []
+        self._shrunk: list[Execution] = []
+        self._spare_seconds = 0.0
+
+    def interleave_shrinking(self, plans: Iterable[Plan]) -> Iterator[_Work]:
+        """Yield a task for each plan, and between them tasks that shrink failures."""
+        for plan in plans:
+            yield self._play_plan(plan)
+            if self._unshrunk and self._spare_seconds >= 0:
+                yield self._shrink_next_failure()
+
+    def shrink_the_rest(self) -> Iterator[_Work]:
+        """Yield a task for each failure that still waits."""
+        while self._unshrunk:
+            yield self._shrink_next_failure()
+
+    def _play_plan(self, plan: Plan) -> _Work:
+        (played,) = yield [partial(self._playing, plan)]
+        self._spare_seconds += played.cpu_seconds
+        new = self._corpus.add_plan_if_new_coverage(played.plan, played.coverage, played.cpu_seconds)
+        known = (*self._found, *self._shrunk)
+        is_new_failure = played.has_unexcused_violation and not any(each.explains(played) for each in known)
+        self.finished.append(replace(played, new=new, is_new_failure=is_new_failure))
+        if is_new_failure:
+            self._found.append(played)
+            self._unshrunk += [played] if self._shrinks else []
+
+    def _shrink_next_failure(self) -> _Work:
+        """Start with a new symptom and few conditions, because its smallest plan may explain the others."""
+        symptoms = {each.symptom for each in self._shrunk}
+        failing = min(self._unshrunk, key=lambda each: (each.symptom in symptoms, len(each.conditions)))
+        self._unshrunk.remove(failing)
+        smallest = next((each for each in self._shrunk if each.explains(failing)), None)
+        if smallest is None:
+            self._spare_seconds -= SHRINK_SECONDS
+            (smallest,) = yield [partial(shrink_plan, failing.plan)]
+        is_new_failure = not any(each.explains(smallest) for each in self._shrunk)
+        self._shrunk.append(smallest)
+        self.finished.append(replace(smallest, shrunk_from=failing.failure_signature, is_new_failure=is_new_failure))
 
 
 def _do_work(work: Callable[[], Execution]) -> Execution:

@@ -11,7 +11,7 @@ from sim.scenarios.scenario import Run, run
 from sim.world.setup import Setup
 
 MESSAGES = 40
-CLIENTS: tuple[Action, ...] = (AddStream(1_000), AddConsumer(1_000), Publish(3_000, "p1", MESSAGES, 400), Pull(3_000, "w1"))
+CLIENTS: tuple[Action, ...] = (AddStream(0), AddConsumer(0), Publish(3_000, "p1", MESSAGES, 400), Pull(3_000, "w1"))
 
 
 def play(*faults: Fault, seed: int = 1, clients: tuple[Action, ...] = CLIENTS, **setup: Any) -> Run:  # noqa: ANN401 - its fields

@@ -1,6 +1,7 @@
 """A stand-in for nats-server spins, hangs, crashes, races and floods, and the simulator shows each."""
 
 import os
+import re
 import signal
 import subprocess
 import sys
