@@ -150,7 +150,7 @@ class Administrator:
         self._app.world.after(RETRY_NS, self._send_next_request)
 
     def _leave_silent_server(self, answer: Answer) -> None:
-        """A machine without power closes no connection, so only its silence shows that it is gone."""
+        """Change the server after repeated timeouts, because a machine without power closes no connection."""
         self._timeouts = self._timeouts + 1 if answer is NoAnswer.TIMED_OUT else 0
         if self._timeouts == _TIMEOUTS_MAX:
             self._timeouts = 0

@@ -111,18 +111,31 @@ def _adapt_clients_and_setup(plan: Plan) -> tuple[Plan, list[NotPlayed]]:
     return replace(plan, setup=setup, clients=tuple(actions), faults=tuple(faults), end_ms=end_ms), omitted
 
 
+def replace_power_failure_with_kills(fault: f.Fault) -> tuple[f.Fault, ...]:
+    """Return faults that stop the same servers at the same times, but lose no write."""
+    match fault:
+        case f.PowerFailure():
+            return tuple(f.Kill(fault.at_ms, fault.lasting_ms, each) for each in fault.targets)
+        case f.RollingRestart():
+            return (replace(fault, power=False),)
+        case f.Ambush(blow=f.Blow.POWER_FAILURE):
+            return (replace(fault, blow=f.Blow.KILL, writes=0),)
+        case _:
+            return (fault,)
+
+
 def _substitute_fault(fault: f.Fault, *, can_upgrade: bool) -> tuple[tuple[f.Fault, ...], str, str]:
     """Return the faults to play for ``fault`` and, if they differ from it, the reason and their description."""
     match fault:
         case f.PowerFailure():
-            return tuple(f.Kill(fault.at_ms, fault.lasting_ms, each) for each in fault.targets), _UNSYNCED, "a kill"
+            return replace_power_failure_with_kills(fault), _UNSYNCED, "a kill"
         case f.RollingRestart(power=True):
-            return (replace(fault, power=False),), _UNSYNCED, "a rolling restart"
+            return replace_power_failure_with_kills(fault), _UNSYNCED, "a rolling restart"
         case f.Upgrade() if not can_upgrade:
             restart = f.RollingRestart(fault.at_ms, fault.lasting_ms, fault.targets, fault.down_ms)
             return (restart,), "--upgrade-to was not given", "a rolling restart"
         case f.Ambush(blow=f.Blow.POWER_FAILURE) if fault.cue in VISIBLE_CUES:
-            return (replace(fault, blow=f.Blow.KILL, writes=0),), _UNSYNCED, "a kill"
+            return replace_power_failure_with_kills(fault), _UNSYNCED, "a kill"
         case f.Ambush(blow=f.Blow.SHUTDOWN) if fault.cue in VISIBLE_CUES:
             return (replace(fault, blow=f.Blow.KILL),), "a clean exit takes too long to hit the event", "a kill"
         case f.Ambush() if fault.cue in VISIBLE_CUES:

@@ -5,6 +5,8 @@ suite, which reads the server's own field tables. A field that is added to the s
 """
 
 from collections.abc import Iterator
+from enum import Enum, auto
+from itertools import count, cycle
 from typing import Final
 
 from msgspec.structs import asdict, replace
@@ -28,9 +30,10 @@ from sim.plans.conditions import RESTARTS
 from sim.plans.plan import Plan
 from sim.plans.server_choice import ServerChoice
 from sim.scenarios.coincidences import with_timed_fault_pattern
-from sim.scenarios.field_generator import generate_fault_or_action
+from sim.scenarios.field_generator import Scope, generate_fault_or_action
 from sim.scenarios.options import Config, consumer_config_if_accepted, stream_config_if_accepted
 from sim.scenarios.plan_generator import BEGIN_MS, generate_complete_plan, plan_names_and_time_range
+from sim.scenarios.playable import replace_power_failure_with_kills
 from sim.scenarios.survivable_faults import assess_survivability
 from sim.world.choices import pick_one
 from sim.world.setup import Setup
@@ -63,19 +66,27 @@ _NOT_FOR_CONSUMERS: Final = frozenset({
     # The checkers cannot predict what these settings deliver, or what a restart leaves of the consumer.
     "deliver_policy", "opt_start_seq", "opt_start_time", "replay_policy", "pause_until", "mem_storage", "num_replicas",
 })  # fmt: skip
+_DAMAGE: Final = (f.BitFlips, f.LostDisk, f.Truncation, f.StaleRestore, f.MisdirectedWrites)
+
+
+class _Disks(Enum):
+    """What a plan does to the disks. A loss after a power failure or after damage is common, and would hide others."""
+
+    INTACT = auto()
+    DAMAGED = auto()
+    LOSE_POWER = auto()
 
 
 def generate_real_plans(rng: Rng, server: ServerChoice, upgrade_to: str = "") -> Iterator[Plan]:
     """Yield plans for ``server`` that a correct cluster survives. Some upgrade servers, if ``upgrade_to`` is given."""
     release = read_checkout_release(server.checkout) if server.checkout else server.release or NEWEST
     behaviour = build_api_profile(min(release, upgrade_to or release, key=version_of))
-    while True:
-        plan = _generate_plan(rng, behaviour, upgrade_to)
-        if plan.faults and _is_survivable_on_any_server(plan):
-            yield server.apply(plan)
+    for disks in cycle((_Disks.INTACT, _Disks.DAMAGED, _Disks.INTACT, _Disks.LOSE_POWER)):
+        plans = (_generate_plan(rng, behaviour, disks, upgrade_to) for _ in count())
+        yield server.apply(next(plan for plan in plans if plan.faults and _is_survivable_on_any_server(plan)))
 
 
-def _generate_plan(rng: Rng, profile: ReleaseBehaviour, upgrade_to: str) -> Plan:
+def _generate_plan(rng: Rng, profile: ReleaseBehaviour, disks: _Disks, upgrade_to: str) -> Plan:
     while True:
         plan = with_timed_fault_pattern(rng, generate_complete_plan(rng))
         servers, heal_ms = (plan.setup or Setup()).servers, _stretch_time(plan.heal_ms)
@@ -85,18 +96,34 @@ def _generate_plan(rng: Rng, profile: ReleaseBehaviour, upgrade_to: str) -> Plan
     scope, clients = plan_names_and_time_range(plan), a.client_names(tuple(actions))
     actions = [each for each in actions if not isinstance(each, a.Crash) or each.client in clients]
     faults = [each for each in plan.faults if _can_be_judged(each) and {*each.named_clients()} <= {*clients}]
-    if rng.below(3) == 0:  # Snapshots and recovery from damage need these faults, which the generator seldom draws.
-        restarts: tuple[type[f.Fault], ...] = f.LameDuck, f.BitFlips, f.BitFlips, f.LostDisk
-        faults.append(generate_fault_or_action(rng, pick_one(rng, restarts), scope))
+    if disks is not _Disks.LOSE_POWER:
+        faults = [substitute for each in faults for substitute in replace_power_failure_with_kills(each)]
+    faults = [each for each in faults if not isinstance(each, _DAMAGE)]
+    if disks is _Disks.DAMAGED:
+        faults += _generate_damage(rng, scope)
+    elif rng.below(4) == 0:  # A clean stop writes snapshots, and the generator seldom draws one.
+        faults.append(generate_fault_or_action(rng, f.LameDuck, scope))
     if upgrade_to and rng.below(3) == 0:
         faults.append(generate_fault_or_action(rng, f.Upgrade, scope, release=upgrade_to, lasting_ms=1_500))
     draft = Draft(rng.below(1 << 32), 0, profile, {Option.BOUNDARIES: False, Option.TIME: False})
     stretched = _add_drawn_settings(draft, [_stretch_settings(_stretch_step(each)) for each in actions])
     latency_ns = pick_one(rng, (1, 5, 20)) * MILLISECOND  # A high latency widens the windows for races.
-    sync_interval, tags = pick_one(rng, ("", "10s", "always", "always")), (plan.setup or Setup()).tags
-    setup = Setup(servers, latency_ns, tags=tags, sync_interval=sync_interval, real=True)
+    sync_interval = pick_one(rng, ("", "10s", "always", "always") if disks is _Disks.LOSE_POWER else ("", "always"))
+    setup = Setup(servers, latency_ns, tags=(plan.setup or Setup()).tags, sync_interval=sync_interval, real=True)
     steps = tuple(map(_stretch_step, faults)), stretched
     return Plan(heal_ms, heal_ms + _RECOVERY_MS, *steps, setup, "fuzz", rng.below(1 << 32))
+
+
+def _generate_damage(rng: Rng, scope: Scope) -> list[f.Fault]:
+    """Return damage to one server. Often a clean stop precedes it, after which the Raft log cannot repair a stream."""
+    kinds: tuple[type[f.Fault], ...] = f.BitFlips, f.BitFlips, f.BitFlips, f.LostDisk
+    server = pick_one(rng, scope.servers)
+    stop, damage = (
+        generate_fault_or_action(rng, each, scope, target=server) for each in (f.LameDuck, pick_one(rng, kinds))
+    )
+    early, late = sorted((stop.at_ms, damage.at_ms))
+    stop = replace(stop, at_ms=early, lasting_ms=(late - early) // 2)
+    return [stop, replace(damage, at_ms=late)] if rng.below(3) else [damage]
 
 
 def _can_be_judged(fault: f.Fault) -> bool:
