@@ -292,6 +292,8 @@ def _add_gallery_command(commands: SubParsers) -> None:
     parser.add_argument("finding", nargs="*", metavar="FINDING", help=f"the findings to run (default: all): {names}")
     vocabulary.add_json_option(parser, "print one line of JSON per finding")
     parser.add_argument("--plans", action="store_true", help="print the plan of each finding as YAML")
+    real = "run nats-server itself, for the findings that have a plan for it; the first run builds it with Go"
+    parser.add_argument("--real", action="store_true", help=real)
     parser.set_defaults(sim_run=_make_lazy_command("gallery_command", "show_gallery"))
 
 

@@ -139,7 +139,7 @@ class _Journal:
                 self._print_failing_run(run, None)
 
     def save_unshrunk_plans(self) -> None:
-        """Save the failing plans whose shrinking an interrupt has cut short."""
+        """Save the failing plans that the search has not shrunk."""
         for run in self._shrinking.values():
             self._print_failing_run(run, self._save_failing_plan(run))
 
@@ -153,12 +153,12 @@ class _Journal:
     def _save_failing_plan(self, run: Execution) -> Path:
         is_real = run.plan.setup is not None and run.plan.setup.real
         name = run.harm or (run.violated_properties[0] if run.violated_properties else run.kind.value)
-        suffix = "" if is_real else ".yaml"
+        suffix = "" if is_real and run.shrunk_from else ".yaml"
         path: Path = self._args.out / f"{name}{suffix}"
         while path.exists():
             self._files[name] += 1
             path = self._args.out / f"{name}-{self._files[name] + 1}{suffix}"
-        if is_real:  # The plan replays exactly, so the workers need not send the logs.
+        if is_real and run.shrunk_from:  # The plan replays exactly, so the workers need not send the logs.
             save_simulated_run(run_plan(run.plan), path)
             return path / "plan.yaml"
         path.write_text(run.plan.dump(), encoding="utf-8")

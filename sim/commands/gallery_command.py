@@ -17,21 +17,24 @@ from sim.checkers.verdict import Kind
 from sim.commands.plan_commands import plan_with_result
 from sim.scenarios.findings import FINDINGS
 from sim.scenarios.gallery import Reproduction, show
+from sim.scenarios.real_gallery import REAL_FINDINGS, SEEDS_MAX, show_on_real_releases
+from sim.search.shrinking import plan_size
 
 AS_EXPECTED: Final = {True: Text("as expected", style="green"), False: Text("not as expected", style="bold red")}
 
 
 def show_gallery(args: Namespace) -> int:
     """Reproduce the published bugs named on the command line, and show the checkers' result for each bug."""
-    unknown = [name for name in args.finding if name not in {finding.name for finding in FINDINGS}]
-    if unknown:
-        there = ", ".join(finding.name for finding in FINDINGS)
-        raise UnknownFindingError(f"unknown finding {unknown[0]!r}; choose from {there}")
-    chosen = [finding for finding in FINDINGS if not args.finding or finding.name in args.finding]
+    findings, reproduce = (REAL_FINDINGS, show_on_real_releases) if args.real else (FINDINGS, show)
+    names = [finding.name for finding in findings]
+    if unknown := [name for name in args.finding if name not in names]:
+        what = "no plan for nats-server itself shows the" if args.real else "unknown"
+        raise UnknownFindingError(f"{what} finding {unknown[0]!r}; choose from {', '.join(names)}")
+    chosen = [finding for finding in findings if not args.finding or finding.name in args.finding]
     reproductions: list[Reproduction] = []
     with Progress("reproducing", len(chosen), unit="findings") as progress:
         for finding in chosen:
-            reproductions.append(show(finding))
+            reproductions.append(reproduce(finding))
             progress.advance()
     if args.json:
         for shown in reproductions:
@@ -40,7 +43,7 @@ def show_gallery(args: Namespace) -> int:
         for shown in reproductions:
             print(f"# {shown.finding.name}: {shown.finding.story}\n{plan_with_result(shown.historic).dump()}")
     else:
-        _print_bug_reproductions(reproductions)
+        _print_bug_reproductions(reproductions, is_real=args.real)
     return Exit.PASSED if all(shown.as_expected for shown in reproductions) else Exit.FAILED
 
 
@@ -48,14 +51,15 @@ class UnknownFindingError(BadInputError):
     """Raised if the gallery has no published bug with the given name. The error message lists the valid names."""
 
 
-def _print_bug_reproductions(reproductions: list[Reproduction]) -> None:
+def _print_bug_reproductions(reproductions: list[Reproduction], *, is_real: bool) -> None:
     """Print a table of the property that each published bug violates, followed by the violation texts."""
     console = make_console()
     if unexpected := [shown.finding.name for shown in reproductions if not shown.as_expected]:
         print_headline(console, Kind.SAFETY, f"failed: {join_with_and(unexpected)} did not end as expected")
     else:
         bugs = format_count(len(reproductions), "published bug")
-        print_headline(console, Kind.OK, f"passed: the simulator reproduced {bugs}, and refjs was not affected")
+        where = "nats-server itself" if is_real else "imitations of nats-server"
+        print_headline(console, Kind.OK, f"passed: {where} showed {bugs}, and refjs was not affected")
     table = Table(box=None, pad_edge=False)
     for title in ("finding", "release", "expected", "found", "2.15", "refjs", ""):
         table.add_column(title)
@@ -64,7 +68,7 @@ def _print_bug_reproductions(reproductions: list[Reproduction]) -> None:
         found = finding.property_id if shown.evidence else "nothing"
         release = finding.profile.release
         safe = shown.safe.result.kind.value
-        newest = "same" if shown.is_open else "fixed"
+        newest = "same" if shown.is_open else f"not in {SEEDS_MAX} seeds" if is_real else "fixed"
         table.add_row(finding.name, release, finding.property_id, found, newest, safe, AS_EXPECTED[shown.as_expected])
     console.print(table)
     for shown in reproductions:
@@ -77,18 +81,19 @@ def _print_bug_reproductions(reproductions: list[Reproduction]) -> None:
 
 
 def _reproduction_to_json(shown: Reproduction) -> str:
-    finding = shown.finding
+    finding, (faults, publishes, _, _) = shown.finding, plan_size(shown.historic.plan)
     record = {
         "finding": finding.name,
         "link": finding.link,
         "release": finding.profile.release,
+        "server": shown.historic.server,
         "expected": {"release": finding.property_id, "safe": "ok"},
         "evidence": shown.evidence,
         "open": shown.is_open,
         "safe": shown.safe.result.kind,
         "as_expected": shown.as_expected,
-        "faults": len(finding.faults),
-        "publishes": sum(publish.count for publish in finding.publishes),
+        "faults": faults,
+        "publishes": publishes,
         "cpu_seconds": round(shown.historic.cpu_seconds + shown.safe.cpu_seconds, 3),
     }
     return msgspec.json.encode(record).decode()

@@ -66,7 +66,7 @@ class ServerHost:
         """The server's next timer, on its own clock."""
         self._is_step_due = False
         self._timer_at = NEVER
-        self._log_start = 0
+        self._log_start = self._stacks_size = 0
         folder.mkdir()
 
     # -- faults
@@ -87,6 +87,7 @@ class ServerHost:
             self._process.kill()
             self._process, self.life, self.is_retiring = None, ProcessState.DOWN, False
             self._input, self._known_disk, self._deadline = [], None, NEVER
+            self._stacks_size = 0
             self.generation += 1
             self.sockets.drop_all(has_power=self.sockets.has_power)
 
@@ -203,6 +204,10 @@ class ServerHost:
             self._cut()
 
     def _append_to_log(self, data: bytes) -> None:
+        if self._stacks_size or _CRASH.match(data):
+            self._stacks_size += len(data)
+            if self._stacks_size > _LOG_MAX // 8:  # The stacks of leaked goroutines would displace all other lines.
+                return
         self.log += data
         if len(self.log) > _LOG_MAX:
             del self.log[: _LOG_MAX // 2]

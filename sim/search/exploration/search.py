@@ -211,6 +211,8 @@ class _Failures:
         self._found: list[Execution] = []
         self._unshrunk: list[Execution] = []
         self._shrunk: list[Execution] = []
+        self._symptoms: set[str] = set()
+        """The symptoms whose shrinking has begun."""
         self._spare_seconds = 0.0
 
     def interleave_shrinking(self, plans: Iterable[Plan]) -> Iterator[_Work]:
@@ -221,9 +223,9 @@ class _Failures:
                 yield self._shrink_next_failure()
 
     def shrink_the_rest(self) -> Iterator[_Work]:
-        """Yield a task for each failure that still waits."""
+        """Shrink one plan of each symptom that has none yet. An old release leaves dozens, of a minute each."""
         while self._unshrunk:
-            yield self._shrink_next_failure()
+            yield self._shrink_next_failure(only_new_symptom=True)
 
     def _play_plan(self, plan: Plan) -> _Work:
         (played,) = yield [partial(self._playing, plan)]
@@ -236,13 +238,15 @@ class _Failures:
             self._found.append(played)
             self._unshrunk += [played] if self._shrinks else []
 
-    def _shrink_next_failure(self) -> _Work:
+    def _shrink_next_failure(self, *, only_new_symptom: bool = False) -> _Work:
         """Start with a new symptom and few conditions, because its smallest plan may explain the others."""
-        symptoms = {each.symptom for each in self._shrunk}
-        failing = min(self._unshrunk, key=lambda each: (each.symptom in symptoms, len(each.conditions)))
+        failing = min(self._unshrunk, key=lambda each: (each.symptom in self._symptoms, len(each.conditions)))
         self._unshrunk.remove(failing)
         smallest = next((each for each in self._shrunk if each.explains(failing)), None)
         if smallest is None:
+            if only_new_symptom and failing.symptom in self._symptoms:
+                return
+            self._symptoms.add(failing.symptom)
             self._spare_seconds -= SHRINK_SECONDS
             (smallest,) = yield [partial(shrink_plan, failing.plan)]
         is_new_failure = not any(each.explains(smallest) for each in self._shrunk)

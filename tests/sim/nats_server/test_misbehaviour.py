@@ -35,6 +35,12 @@ def test_server_that_spins_is_a_finding_with_its_stack(monkeypatch: pytest.Monke
     assert "server.spin" in read_log(played, "n1")
 
 
+def test_long_stacks_do_not_displace_the_reason_of_a_crash(monkeypatch: pytest.MonkeyPatch) -> None:
+    """nats-server 2.10.22 has spun with 130,000 goroutines."""
+    monkeypatch.setattr(host, "_LOG_MAX", 160)
+    assert list_violations(_misbehave("panic"))["server"].endswith("its log says: panic: planted")
+
+
 def test_server_that_hangs_is_a_finding_with_its_stacks() -> None:
     """The stand-in never serves its monitoring port."""
     played = _misbehave("")
