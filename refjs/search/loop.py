@@ -7,7 +7,7 @@ next. One task typically plays a new case, and then confirms and shrinks its fai
 import time
 from collections import deque
 from collections.abc import Callable, Generator, Hashable, Iterable, Iterator, Sequence
-from heapq import heapify, heappop, heappush
+from heapq import heappop, heappush
 from itertools import count
 from typing import Any, NamedTuple, final
 
@@ -45,11 +45,6 @@ class Loop[Case, Result]:
         self._playing: dict[Hashable, tuple[_Round, int]] = {}
         self._arrivals = count()
         self._since_new = 0
-
-    @property
-    def has_waiting_cases(self) -> bool:
-        """Whether a task that has begun waits for a worker."""
-        return bool(self._waiting)
 
     def run(
         self,
@@ -90,12 +85,6 @@ class Loop[Case, Result]:
     def add_task(self, task: Task[Case, Result, None]) -> None:
         """Start a task that follows up on a result. Its cases wait for their turn."""
         self._resume_task(task, None)
-
-    def cancel_task(self, task: Task[Case, Result, None]) -> None:
-        """End a task, and drop its waiting cases."""
-        task.close()
-        self._waiting = [each for each in self._waiting if each[2].task is not task]
-        heapify(self._waiting)
 
     def requeue_running_cases(self) -> None:
         """Play the running cases again, because the workers have lost them."""

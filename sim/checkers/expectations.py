@@ -197,12 +197,6 @@ class Interest:
         return not self._filter or matches(self._filter, publish.subject.encode() or self._unspecified)
 
 
-def may_remove_without_purge(evidence: Evidence, stream: str) -> bool:
-    """Return whether a limit, a message delete or a rollup may have removed a message from a stream."""
-    purges = [each for each in evidence.asked(Action.PURGE) if each.record.target == stream]
-    return len(evidence.removals(stream)) > len(purges) or any(map(_has_limits, evidence.all_terms(stream)))
-
-
 def may_be_purged_late(evidence: Evidence, stream: str, lost: Publish) -> bool:
     """Return whether a late attempt at a retried purge would explain the loss of a message on every server."""
     held = {seq for node in evidence.observed.get(stream, []) for seq, _ in node.messages}

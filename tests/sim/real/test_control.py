@@ -6,15 +6,15 @@ from itertools import count
 from pathlib import Path
 
 import pytest
+from sim.real.search import scheduler
+from sim.real.search.findings import Finding, Findings
+from sim.real.search.trials import Trial
 
 from refjs.cli.main import main
 from refjs.search.workers import ThreadPool
 from sim.commands import real_explore_command
 from sim.plans.plan import Plan
 from sim.real.fleet import Installation
-from sim.real.search import scheduler
-from sim.real.search.findings import Finding, Findings
-from sim.real.search.trials import Trial
 from tests.sim.real.planted_failures import LARGE, NEEDED, fail, fail_with_needed_faults, investigate
 
 Server = Callable[[Plan], Trial]
