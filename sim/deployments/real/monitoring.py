@@ -35,6 +35,8 @@ class ConsumerDetail(msgspec.Struct, frozen=True):
     ack_floor: Sequences = Sequences()
     num_pending: int = 0
     num_ack_pending: int = 0
+    num_waiting: int = 0
+    paused: bool = False
     cluster: Placement = Placement()
 
 
