@@ -79,6 +79,11 @@ def describe_release(release: str) -> str:
     return release if release == REFJS else f"nats-server {release}"
 
 
+def describe_imitation(release: str) -> str:
+    """Return refjs with the behaviour of a parsed release: ``refjs`` or ``an imitation of nats-server 2.12.8``."""
+    return release if release == REFJS else f"an imitation of {describe_release(release)}"
+
+
 class ReleaseRange(NamedTuple):
     """The nats-server releases that have a bug."""
 

@@ -98,6 +98,8 @@ class AppHost:
         self.tasks = Tasks()
         self.conduct: list[Conduct] = []
         """What the application's readers and tasks have done until the end of the run."""
+        self.list_unserved_consumers: Callable[[], set[tuple[str, str]]] | None = None
+        """Replaces the look into the brokers, which real servers do not have."""
         self.numbers: Iterator[int] = count(1)
         self.signal_handlers: dict[int, Callable[[], object]] = {}
         self._stack = ExitStack()
@@ -231,8 +233,13 @@ class AppHost:
 
     def _compare_readers_with_servers(self, calm_since: Nanos) -> None:
         readers, now = self._journal.readers, self.scheduler.now
-        if readers.is_look_due(now):
+        if not readers.is_look_due(now):
+            return
+        if self.list_unserved_consumers is None:
             readers.compare_with_servers(now, self._cluster.list_running_brokers(), calm_since)
+        else:
+            subscribed = {subject for each in self._transports for subject in each.list_subscriptions()}
+            readers.compare_with_reports(now, self.list_unserved_consumers(), subscribed, calm_since)
 
     def _end_run(self, outcome: str, detail: str) -> None:
         if self._ending is None:

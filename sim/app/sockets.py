@@ -34,6 +34,10 @@ class SimulatedTransport(asyncio.Transport):
         self._held: list[bytes] | None = None
         """The data that has arrived while reading is paused."""
 
+    def list_subscriptions(self) -> list[bytes]:
+        """Return the subjects to which an open connection has subscribed."""
+        return [] if self._is_closing else list(self._traffic.subscriptions.values())
+
     def _schedule_protocol_call(self, method: str, *arguments: object) -> None:
         self._schedule_call(lambda: getattr(self._protocol, method)(*arguments))
 

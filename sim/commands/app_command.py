@@ -16,14 +16,17 @@ from refjs.search.verdict import Verdict
 from refjs.sim_app.observation.remarks import describe_remarks, describe_used_guarantees
 from refjs.support.bad_input import BadInputError
 from refjs.support.known_bugs import describe_known_bugs
-from refjs.support.release_names import REFJS, describe_release
+from refjs.support.release_names import REFJS
 from refjs.support.terminal import escape_control_chars, make_console
 from refjs.support.wording import format_count
 from sim.app.timeline import timeline
 from sim.checkers.verdict import Kind
 from sim.commands.plan_commands import plan_with_result
+from sim.commands.server_options import list_server_options, read_server_choice
 from sim.commands.verdict_table import format_result_json, judge_failure
 from sim.limits import INT64_MAX
+from sim.plans.plan import Plan
+from sim.plans.server_choice import describe_planned_server
 from sim.scenarios.application import parse_setup
 from sim.scenarios.scenario import Run
 from sim.search.applications import Application, Observations, load_and_play_seed, load_application_once
@@ -31,7 +34,8 @@ from sim.search.workers import open_workers
 from sim.world.setup import Setup
 
 _SEEDS: Final = 100
-_ONLY_WITH_EXEC: Final = ("kill", "timeout", "plan", "level", "port", "fail_fast", "config", "snapshot")
+_NOT_CHECKED_ON_REAL: Final = ("stalls of watchers",)
+_ONLY_WITH_EXEC: Final = ("kill", "timeout", "plan", "level", "port", "fail_fast", "snapshot")
 
 
 def run_app(args: Namespace) -> int:
@@ -44,6 +48,12 @@ def run_app(args: Namespace) -> int:
     for name in _ONLY_WITH_EXEC if args.exec is None else ("only_assertions", "args", "scheduler"):
         if getattr(args, name):
             raise BadInputError(f"--{name.replace('_', '-')} applies only {'without' if args.exec else 'with'} --exec")
+    if args.exec is not None and (args.real or args.checkout):
+        raise BadInputError("--real and --checkout need simulated time, so they apply only to a Python application")
+    if args.exec is None and args.config and not (args.real or args.checkout):
+        raise BadInputError("--config applies only with --real, --checkout or --exec")
+    if args.without and (args.real or args.checkout):
+        raise BadInputError("--without applies only to refjs; remove it, or remove --real and --checkout")
     if args.out:
         args.out.parent.resolve(strict=True)  # report a missing folder before the search, not after it
     args.seeds = args.seeds or (_SEEDS if args.budget is None else None)
@@ -60,7 +70,7 @@ def _simulate_application(args: Namespace, setup: Setup, seeds: range) -> int:
         raise BadInputError("--args ends inside a quotation or an escape; write it as for a shell") from None
     stop_ms, stall_ms = 1000 * (args.stop_after or 0), 1000 * (args.stall_after or 0)
     setup = msgspec.structs.replace(setup, stop_after_ms=stop_ms, stall_after_ms=stall_ms, arguments=arguments)
-    application = Application(args.application, msgspec.json.encode(setup), time_ns())
+    application = Application(args.application, msgspec.json.encode(setup), time_ns(), read_server_choice(args))
     scenario, seen = load_application_once(application), Observations()
     play = partial(load_and_play_seed, application, only_assertions=args.only_assertions)
     with SearchRun(args.budget) as search:
@@ -75,9 +85,9 @@ def _simulate_application(args: Namespace, setup: Setup, seeds: range) -> int:
                 seen.shrink_failure(scenario, failing)
         verdict = search.conclude(_judge_search(seen), format_count(seen.passed, "seed"))
         if seen.failure is None:
-            _print_search_without_failure(args, verdict, setup.release, seen)
+            _print_search_without_failure(args, verdict, scenario.setup, seen)
         else:
-            _report_failure(args, verdict, setup, *seen.failure)
+            _report_failure(args, verdict, scenario.setup, *seen.failure)
     return verdict.code
 
 
@@ -109,16 +119,15 @@ def _report_failure(args: Namespace, verdict: Verdict, setup: Setup, seed: int, 
         lines.append("This error is not a failed assertion. To search past such errors, add --only-assertions.")
     again = ["refjs", "sim", "app", failing.scenario, "--seed", str(seed), "--seeds", "1", "--verbose"]
     options = {
-        "--release": args.release,
         "--without": ",".join(setup.without),
         "--stop-after": args.stop_after,
         "--stall-after": args.stall_after,
     }
+    again += list_server_options(args)
     again += [str(word) for option in options.items() if option[1] for word in option]
     again += [f"--args={args.args}"] if setup.arguments else []
-    if setup.release != REFJS:
-        lines.append(f"The servers behaved like {describe_release(setup.release)}.")
-    elif setup.without:
+    lines.append(f"The servers ran {failing.server}.")
+    if setup.without and setup.release == REFJS:
         lines.append(f"These guarantees were off, as on nats-server: {', '.join(setup.without)}.")
     lines += [] if args.verbose else [f"To see every event: {shlex.join(again)}"]
     verdict.print_headline()
@@ -127,17 +136,30 @@ def _report_failure(args: Namespace, verdict: Verdict, setup: Setup, seed: int, 
         console.print(Text(escape_control_chars(line)))
 
 
-def _print_search_without_failure(args: Namespace, verdict: Verdict, release: str, seen: Observations) -> None:
-    used = sorted(seen.used_guarantees)
+def _print_search_without_failure(args: Namespace, verdict: Verdict, setup: Setup, seen: Observations) -> None:
+    used, release, server = (
+        sorted(seen.used_guarantees),
+        setup.release,
+        describe_planned_server(Plan(0, 1, setup=setup)),
+    )
     if args.json:
         optional = {"used_guarantees": used, "remarks": seen.remarks, "ended_early": seen.ended_early}
-        optional["known_bugs"] = list(seen.known_bugs)
+        optional |= {"known_bugs": list(seen.known_bugs), "not_checked": _NOT_CHECKED_ON_REAL * setup.real}
         more = {name: value for name, value in optional.items() if value}
-        print(json.dumps(verdict.as_json() | {"seeds": seen.passed, "release": release} | more))
+        print(json.dumps(verdict.as_json() | {"seeds": seen.passed, "release": release, "server": server} | more))
         return
     verdict.print_headline()
     if seen.ended_early:
         print(f"{seen.ended_early:,} of them ended early with an error, so their later assertions were not checked.")
     bugs = describe_known_bugs(release, seen.known_bugs)
-    for line in [*describe_remarks(seen.remarks), *describe_used_guarantees(used), *bugs]:
+    limits = [
+        f"Real servers do not show {each}, so those were not checked." for each in _NOT_CHECKED_ON_REAL * setup.real
+    ]
+    for line in [
+        f"The servers ran {server}.",
+        *limits,
+        *describe_remarks(seen.remarks),
+        *describe_used_guarantees(used),
+        *bugs,
+    ]:
         print(escape_control_chars(line))

@@ -20,14 +20,16 @@ from refjs.support.terminal import Progress, escape_control_chars, make_console
 from refjs.support.wording import format_count
 from sim.checkers.headline import describe_failure
 from sim.checkers.verdict import Kind, seconds
+from sim.commands.server_options import list_server_options, read_server_choice
 from sim.commands.verdict_table import judge_runs
 from sim.plans.plan import BadPlanError, Plan, load_plan
+from sim.plans.server_choice import ServerChoice
 from sim.scenarios.custom import file_part_of_name
 from sim.scenarios.ignored_settings import print_ignored_settings
+from sim.scenarios.real_servers import build_planned_servers
 from sim.scenarios.registry import scenario_named
-from sim.scenarios.scenario import complete, with_release
 from sim.search.campaigns.results import Results, Row
-from sim.search.campaigns.runner import campaign
+from sim.search.campaigns.runner import campaign, prepare_plan
 
 SEEDS: Final = 100
 """The default number of runs in a campaign."""
@@ -38,13 +40,13 @@ _NO_FAILURES: Final = (Kind.OK, Kind.ALLOWED_LOSS)
 
 def run_campaign(args: Namespace) -> int:
     """Run the seeds that have no saved result yet, and return the exit code of the worst verdict."""
-    plan = _load_plan_and_set_scenario(args)
+    server, plan = _prepare_server_and_plan(args)
     args.seeds = args.seeds or (None if args.until_failure or args.budget is not None else SEEDS)
     results = Results(args.out) if args.out else None
     with SearchRun(args.budget) as search:
         tally = _Tally(args, search.budget)
         with search.playing(args.scenario, args.seeds, unit="runs") as progress:
-            _run_seeds(args, plan, results, tally, progress)
+            _run_seeds(args, (server, plan), results, tally, progress)
         rows = [tally.rows[seed] for seed in sorted(tally.rows)]
         runs = Counter((row.kind, row.violated) for row in rows)
         verdict = search.conclude(judge_runs(runs), format_count(len(rows), "run"))
@@ -58,16 +60,18 @@ def run_campaign(args: Namespace) -> int:
     return verdict.code
 
 
-def _load_plan_and_set_scenario(args: Namespace) -> Plan | None:
-    """Return the plan that ``--plan`` names, if any. The plan's scenario is the default for ``args.scenario``."""
+def _prepare_server_and_plan(args: Namespace) -> tuple[ServerChoice, Plan | None]:
+    """Return the server and the plan that ``--plan`` names, whose scenario is the default for ``args.scenario``."""
     plan = load_plan(args.plan) if args.plan else None
     args.scenario = args.scenario or (plan.scenario if plan else "")
     if not args.scenario:
         raise BadPlanError("specify a scenario, or a plan that names one; `refjs sim list` shows the scenarios")
-    scenario = scenario_named(args.scenario)
+    scenario, server = scenario_named(args.scenario), read_server_choice(args)
     if plan is not None:
-        print_ignored_settings(scenario, with_release(complete(scenario, args.seed, plan), args.release))
-    return plan
+        print_ignored_settings(scenario, prepare_plan(scenario, args.seed, server, plan))
+    if plan is not None or server.real or scenario.setup.real:
+        build_planned_servers(scenario, prepare_plan(scenario, args.seed, server, plan))
+    return server, plan
 
 
 @final
@@ -110,12 +114,15 @@ class _Tally:
             print(msgspec.json.encode(self.rows[seed]).decode())
 
 
-def _run_seeds(args: Namespace, plan: Plan | None, results: Results | None, tally: _Tally, progress: Progress) -> None:
+def _run_seeds(
+    args: Namespace, what: tuple[ServerChoice, Plan | None], results: Results | None, tally: _Tally, progress: Progress
+) -> None:
     """Run the seeds that have no saved result, and add their results to ``tally`` and ``results``."""
+    server, plan = what
     seeds = range(args.seed, args.seed + (args.seeds or _UNLIMITED))
     if results:
         results.check_seeds_storable(seeds)
-    known = results.find_completed_runs(args.scenario, seeds, args.release, plan) if results else {}
+    known = results.find_completed_runs(args.scenario, seeds, server, plan) if results else {}
     if known:
         of_all = f" of {args.seeds:,}" if args.seeds else ""
         print(escape_control_chars(f"Resuming: {len(known):,}{of_all} runs are already in {args.out}"), file=sys.stderr)
@@ -126,7 +133,7 @@ def _run_seeds(args: Namespace, plan: Plan | None, results: Results | None, tall
     if tally.should_stop():
         return
     missing = (seed for seed in seeds if seed not in known)
-    runs = campaign(args.scenario, missing, release=args.release, jobs=args.jobs, scheduler=args.scheduler, plan=plan)
+    runs = campaign(args.scenario, missing, server=server, jobs=args.jobs, scheduler=args.scheduler, plan=plan)
     with results or nullcontext(), closing(runs):
         for row in runs:
             with defer_signals():  # The file and the count of saved runs must agree.
@@ -156,15 +163,10 @@ def _save_and_format_resume_hint(args: Namespace, rows: list[Row]) -> str:
     words = ["refjs", "sim", "campaign", args.scenario, *(["--seeds", str(args.seeds)] if args.seeds else [])]
     words += ["--seed", str(args.seed), *(["--until-failure"] if args.until_failure else [])]
     words += [] if args.budget is None else ["--budget", f"{args.budget:.10g}s"]
-    words += _release_arguments(args.release)
+    words += list_server_options(args)
     words += ["--plan", str(args.plan)] if args.plan else []
     words += ["--scheduler", args.scheduler] if args.scheduler else []
     return f"Interrupted; {format_count(len(rows), 'run')} saved. To resume: {shlex.join([*words, '--out', str(out)])}"
-
-
-def _release_arguments(release: str | None) -> list[str]:
-    """Return the command-line arguments that make the servers imitate a release."""
-    return ["--release", release] if release else []
 
 
 def _describe_row(row: Row) -> str:
@@ -188,18 +190,27 @@ def _print_summary(rows: list[Row], args: Namespace, new: int, wall_seconds: flo
         f"{format_count(new, 'run')} in {wall_seconds:.1f} s ({new / wall_seconds:.1f} per second)"
     )
     if rows:
+        console.print(escape_control_chars(_describe_servers(rows)))
         console.print(_describe_longest_waits(rows))
     if bad:
-        console.print(escape_control_chars(_format_shrink_or_save_hint(bad[0], args.plan)), style="dim")
+        console.print(escape_control_chars(_format_shrink_or_save_hint(bad[0], args)), style="dim")
 
 
-def _format_shrink_or_save_hint(row: Row, plan: Path | None) -> str:
+def _format_shrink_or_save_hint(row: Row, args: Namespace) -> str:
     """Return a message with the command that shrinks a failing run, or that saves the run if its plan was fixed."""
-    words = [row.scenario, "--seed", str(row.seed), *_release_arguments(row.release)]
-    if plan is None:
+    words = [row.scenario, "--seed", str(row.seed), *list_server_options(args)]
+    if args.plan is None:
         return f"To minimise the first failure: refjs sim shrink {shlex.join(words)} --out small.yaml"
-    words += ["--plan", str(plan)]
+    words += ["--plan", str(args.plan)]
     return f"To see the first failure: refjs sim run {shlex.join(words)} --story --save-plan failing.yaml"
+
+
+def _describe_servers(rows: list[Row]) -> str:
+    """Say which servers ran. They can differ between seeds, because a scenario may draw releases and upgrades."""
+    counts = Counter(row.server for row in rows)
+    if len(counts) == 1:
+        return f"servers: {rows[0].server}"
+    return "servers: " + "; ".join(f"{server} ({format_count(runs, 'run')})" for server, runs in counts.most_common())
 
 
 def _describe_longest_waits(rows: list[Row]) -> str:

@@ -119,7 +119,11 @@ def _add_app_command(commands: SubParsers) -> None:
         Exit.INCONCLUSIVE: "inconclusive: most seeds ended early, no fault happened, or a failure did not recur",
         Exit.INTERRUPTED: "interrupted; the output has what was found so far",
     }
-    examples = ["sim app shop.py:main --seeds 200", "sim app --exec 'go test -json -count=1 ./...'"]
+    examples = [
+        "sim app shop.py:main --seeds 200",
+        "sim app shop.py:main --real",
+        "sim app --exec 'go test -json -count=1 ./...'",
+    ]
     does = "run your own application under faults"
     about = "A Python search stops at the first failure. With --exec, all seeds run. Failures are shrunk."
     parser = add_command(commands, "app", does, about=about, examples=examples, exit_codes=_ALWAYS | codes)
@@ -131,9 +135,6 @@ def _add_app_command(commands: SubParsers) -> None:
         search, "the number of seeds (default: 100, or unlimited with --budget)", most=SEEDS_MAX
     )
     vocabulary.add_seed_option(search, "the first seed", default=0)
-    _add_release_option(search, f"the server to test against (default: {NEWEST})")
-    which = f"test against refjs, but without this guarantee; can be repeated: {', '.join(Guarantee)}"
-    search.add_argument("--without", action="append", default=[], metavar="GUARANTEE", help=which)
     seconds = make_count_parser(86_400)
     how = "end a service that never returns after this time, which is simulated unless you use --exec"
     search.add_argument("--stop-after", type=seconds, metavar="SECONDS", help=how)
@@ -141,6 +142,10 @@ def _add_app_command(commands: SubParsers) -> None:
     search.add_argument("--stall-after", type=seconds, metavar="SECONDS", help=how)
     how = "runs at a time (default: 1, because an application may use fixed ports or files; at most 64)"
     search.add_argument("--jobs", type=make_count_parser(64), metavar="N", help=how)
+    settings = "a configuration file with accounts, users and limits; it needs --real, --checkout or --exec"
+    server = _add_server_options(parser, f"the server to test against (default: {NEWEST})", settings)
+    which = f"test against refjs, but without this guarantee; can be repeated: {', '.join(Guarantee)}"
+    server.add_argument("--without", action="append", default=[], metavar="GUARANTEE", help=which)
     python = parser.add_argument_group("Python", "run the application in simulated time")
     _add_scheduler_option(python)
     add = python.add_argument
@@ -170,7 +175,6 @@ def _add_exec_options(parser: ArgumentParser) -> None:
     )
     add("--level", choices=("mild", "moderate", "severe"), help=how)
     add("--port", type=make_count_parser(65_535), help="the first server's port, for a command with a fixed address")
-    add("--config", type=Path, metavar="FILE", help="a configuration file with accounts, users and limits")
     add("--snapshot", type=Path, metavar="FILE", help="start each run with the data that `refjs ctl save` has written")
     add("--fail-fast", action="store_true", help="stop at the first seed that fails")
     add("--kill", action="store_true", help="allow faults that kill the command with SIGKILL and start it again")
@@ -255,7 +259,7 @@ def _add_shrink_command(commands: SubParsers) -> None:
     which = "a plan, a history, or a scenario (a name or FILE.py:NAME) to run with --seed"
     parser.add_argument("what", metavar="FILE|SCENARIO", help=which)
     vocabulary.add_seed_option(parser, "the seed for the scenario", default=1)
-    _add_release_option(parser)
+    _add_server_options(parser)
     parser.add_argument("--out", type=Path, metavar="FILE", help="save the minimal plan instead of printing it")
     vocabulary.add_json_option(parser, "print the verdicts and the plan as one JSON object")
     parser.set_defaults(sim_run=_make_lazy_command("plan_commands", "shrink_plan"))
@@ -299,7 +303,11 @@ def _add_gallery_command(commands: SubParsers) -> None:
 
 def _add_campaign_command(commands: SubParsers) -> None:
     does = "run a scenario with many seeds, on all cores or on a Dask cluster"
-    examples = ["sim campaign chaos --budget 10m", "sim campaign chaos --seeds 10000 --out chaos.parquet"]
+    examples = [
+        "sim campaign chaos --budget 10m",
+        "sim campaign chaos --seeds 10000 --out chaos.parquet",
+        "sim campaign power_failure --real --release 2.12",
+    ]
     codes = _VERDICTS | {Exit.INTERRUPTED: "interrupted; the results are saved, and the output says how to resume"}
     about = "The exit code is that of the worst run."
     parser = add_command(commands, "campaign", does, about=about, examples=examples, exit_codes=codes)
@@ -313,7 +321,7 @@ def _add_campaign_command(commands: SubParsers) -> None:
     search.add_argument("--until-failure", action="store_true", help=how)
     how = "run this YAML plan with every seed, so that only the random delays and timeouts vary"
     search.add_argument("--plan", type=Path, metavar="FILE", help=how)
-    _add_release_option(search)
+    _add_server_options(parser)
     runs = parser.add_argument_group("workers and output")
     runs.add_argument("--jobs", type=make_count_parser(JOBS_MAX), metavar="N", help=_JOBS)
     _add_scheduler_option(runs)
@@ -387,14 +395,14 @@ def _add_output_options(parser: ArgumentParser) -> Options:
     return output
 
 
-def _add_server_options(parser: ArgumentParser, release: str = "") -> Options:
+def _add_server_options(parser: ArgumentParser, release: str = "", config: str = "") -> Options:
     """Add the options that ``read_server_choice`` reads."""
     server = parser.add_argument_group("the server")
     _add_release_option(server, release or "the server to imitate or to run (default: the scenario's, usually refjs)")
     how = f"run nats-server itself in simulated time, by default {NEWEST}; the first run builds it with Go"
     server.add_argument("--real", action="store_true", help=how)
     server.add_argument("--checkout", type=Path, metavar="FOLDER", help="like --real, with the source in this folder")
-    how = "give real servers the limits, timeouts and accounts of this file"
+    how = config or "give real servers the limits, timeouts and accounts of this file"
     server.add_argument("--config", type=Path, metavar="FILE", help=how)
     return server
 
@@ -420,8 +428,8 @@ def _add_verbose_option(options: Options) -> None:
     options.add_argument("-v", "--verbose", action="store_true", help=does)
 
 
-def _add_release_option(options: Options, does: str = "") -> None:
-    vocabulary.add_release_option(options, does or "the server to imitate (default: the scenario's, usually refjs)")
+def _add_release_option(options: Options, does: str) -> None:
+    vocabulary.add_release_option(options, does)
 
 
 def _list_scenarios(args: Namespace) -> int:

@@ -25,15 +25,18 @@ from refjs.support.wording import format_count
 from sim.analysis.divergence import first_divergence, plan_differences
 from sim.checkers.headline import choose_exit_code_of_run, describe_failure, describe_result
 from sim.checkers.verdict import CheckResult, Kind
-from sim.commands.verdict_table import format_result_json, print_verdict
+from sim.commands.server_options import read_server_choice
+from sim.commands.verdict_table import format_result_json, print_server, print_verdict
 from sim.histories.history import History, parse_history
 from sim.histories.records import Began, Record
 from sim.pictures import story
 from sim.plans.plan import BadPlanError, Plan, RecordedResult, in_words, parse_plan_file, plan_of
+from sim.plans.server_choice import describe_server
 from sim.scenarios.custom import file_part_of_name
+from sim.scenarios.real_servers import build_planned_servers
 from sim.scenarios.registry import SCENARIOS, scenario_named
 from sim.scenarios.run_checks import check_run
-from sim.scenarios.scenario import Run, check_plan, generate_plan, run, with_release
+from sim.scenarios.scenario import Run, Scenario, check_plan, complete, generate_plan, run
 from sim.search.shrinking import Progress as Shrunk
 from sim.search.shrinking import plan_size, shrink
 from sim.world.setup import Setup
@@ -98,20 +101,33 @@ def read_plan_or_history(path: Path) -> Kept:
 
 def run_plan(plan: Plan, *, scenario: str = "", seed: int | None = None) -> Run:
     """Run a plan. The scenario and the seed default to the values stored in the plan."""
-    name = scenario or plan.scenario
+    chosen = plan.seed if seed is None else seed
+    return run(_find_scenario(scenario or plan.scenario), 1 if chosen is None else chosen, plan)
+
+
+def _find_scenario(name: str) -> Scenario:
     if not name:
         raise BadPlanError("the plan does not name a scenario; add a `scenario:` line to it")
-    chosen = plan.seed if seed is None else seed
-    return run(scenario_named(name), 1 if chosen is None else chosen, plan)
+    return scenario_named(name)
+
+
+def _run_plan_with_progress(plan: Plan, description: str) -> Run:
+    """Run a plan. A build of nats-server comes first, because it has a progress display of its own."""
+    if plan.setup is not None and plan.setup.real:
+        scenario = _find_scenario(plan.scenario)
+        build_planned_servers(scenario, complete(scenario, plan.seed or 0, plan))
+    with Progress(description):
+        return run_plan(plan)
 
 
 def replay(args: Namespace) -> int:
     """Rerun a saved plan or history. The histories must be identical or, across versions, the verdicts the same."""
-    with Progress(f"replaying {args.file}"):
+    with Progress(f"reading {args.file}"):
         kept = read_plan_or_history(args.file)
-        plan = _require_replayable_plan(kept, args.file)
-        outcome, saved = run_plan(plan), plan.came_to
-        if kept.history is not None:
+    plan = _require_replayable_plan(kept, args.file)
+    outcome, saved = _run_plan_with_progress(plan, f"replaying {args.file}"), plan.came_to
+    if kept.history is not None:
+        with Progress(f"checking {args.file}"):
             saved = _record_result(check_saved_history(kept.history, plan.scenario), kept.history)
     new = _record_result(outcome.result, outcome.history)
     same = kept.fingerprint == new.history
@@ -123,6 +139,7 @@ def replay(args: Namespace) -> int:
     else:
         console = make_console()
         print_verdict(console, outcome.result, verbose=args.verbose)
+        print_server(console, outcome.history)
         for line in _compare_recorded_results(saved, new):
             console.print(escape_control_chars(line), soft_wrap=True)
         if kept.history is not None and kept.history.written_by == __version__:
@@ -157,15 +174,17 @@ def _compare_recorded_results(saved: RecordedResult | None, new: RecordedResult)
 
 def diff(args: Namespace) -> int:
     """Show the first difference between two runs. Return exit code 1 if the runs differ."""
-    with Progress("comparing the runs"):
-        one, other = (_load_history_or_run_plan(path) for path in (args.one, args.other))
+    one, other = (_load_history_or_run_plan(path) for path in (args.one, args.other))
+    servers = [describe_server(history) or None for history in (one, other)]
     plans = [plan.as_data() if (plan := plan_of(history)) else {} for history in (one, other)]
     differences, parting = plan_differences(*plans), first_divergence(one, other)
     if args.json:
-        record = {"same": parting is None, "plan": differences, "parting": parting}
+        record = {"same": parting is None, "plan": differences, "parting": parting, "servers": servers}
         print(msgspec.json.encode(record).decode())
         return Exit.FAILED if parting else Exit.PASSED
     console = make_console(soft_wrap=True)
+    if all(servers) and servers[0] != servers[1]:
+        console.print(escape_control_chars(f"server: {servers[0]} vs. {servers[1]}"), style="dim")
     for difference in differences:
         console.print(escape_control_chars(f"plan, {difference}"), style="dim")
     if parting is None:
@@ -179,8 +198,8 @@ def shrink_plan(args: Namespace) -> int:
     """Shrink a failing plan and show progress. If the user interrupts, keep the smallest plan found so far."""
     if args.out:
         args.out.parent.resolve(strict=True)  # report a missing folder before shrinking, not after
-    with Progress("running the plan"):
-        best = failing = _run_scenario_or_saved_plan(args)
+    plan = _generate_or_read_plan(args)
+    best = failing = _run_plan_with_progress(read_server_choice(args).apply(plan), "running the plan")
     with SearchRun() as search, search.playing("shrinking") as progress:
         for shrunk in shrink(failing, run_plan):
             best = shrunk.best
@@ -199,15 +218,15 @@ def shrink_plan(args: Namespace) -> int:
     return Exit.INTERRUPTED if search.is_interrupted else choose_exit_code_of_run(best.result)
 
 
-def _run_scenario_or_saved_plan(args: Namespace) -> Run:
+def _generate_or_read_plan(args: Namespace) -> Plan:
     if args.what in SCENARIOS or file_part_of_name(args.what) is not None:
-        scenario = scenario_named(args.what)
-        return run(scenario, args.seed, generate_plan(scenario, args.seed, args.release))
+        return generate_plan(scenario_named(args.what), args.seed)
     path = Path(args.what)
     if not path.exists():
         there = ", ".join(SCENARIOS)
         raise BadPlanError(f"{args.what!r} is neither a file nor a scenario; the scenarios are {there}")
-    return run_plan(with_release(_require_replayable_plan(read_plan_or_history(path), path), args.release))
+    plan = _require_replayable_plan(read_plan_or_history(path), path)
+    return replace(plan, setup=plan.setup or _find_scenario(plan.scenario).setup)  # The chosen server modifies it.
 
 
 def _require_replayable_plan(kept: Kept, path: Path) -> Plan:
@@ -220,8 +239,11 @@ def _require_replayable_plan(kept: Kept, path: Path) -> Plan:
 
 def _load_history_or_run_plan(path: Path) -> History:
     """Return the history stored in a file. If the file holds a plan, run the plan and return its history."""
-    kept = read_plan_or_history(path)
-    return kept.history if kept.history is not None else run_plan(_require_replayable_plan(kept, path)).history
+    with Progress(f"reading {path}"):
+        kept = read_plan_or_history(path)
+    if kept.history is not None:
+        return kept.history
+    return _run_plan_with_progress(_require_replayable_plan(kept, path), f"running {path}").history
 
 
 def _print_divergence(console: Console, one: History, other: History) -> None:
@@ -249,6 +271,7 @@ def _print_shrunk_plan(failing: Run, best: Run, out: Path | None) -> None:
         console.print(f"  {escape_control_chars(line)}")
     for paragraph in story.describe_run(best.history, best.result)[-2:]:
         console.print(escape_control_chars(paragraph))
+    print_server(console, best.history)
     if out:
         console.print(escape_control_chars(f"To run it again: refjs sim replay {shlex.quote(str(out))}"), style="dim")
     else:

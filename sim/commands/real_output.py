@@ -36,7 +36,7 @@ def print_run_result(real: RealRun, *, verbose: bool) -> None:
         console.print(Text(harms[0].sentence, "bold"))
     faults = [fault for fault in run.plan.faults if fault.at_ms < run.plan.heal_ms]
     sizes = [
-        f"{format_count(len(real.versions), 'real server')} ({', '.join(dict.fromkeys(real.versions.values()))})",
+        f"{format_count(len(real.versions), 'real server')} ({run.server.removesuffix(', in real time')})",
         format_count(len(faults), "fault"),
         format_count(sum(1 for _ in run.history.of(Invoked)), "publish"),
     ]

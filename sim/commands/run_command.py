@@ -15,8 +15,7 @@ from sim.checkers.headline import choose_exit_code_of_run
 from sim.checkers.verdict import CheckResult
 from sim.commands.plan_commands import check_saved_history, plan_with_result
 from sim.commands.server_options import read_server_choice
-from sim.commands.verdict_table import format_result_json, print_verdict
-from sim.deployments.real.simulated_fleet import build_programs
+from sim.commands.verdict_table import format_result_json, print_server, print_verdict
 from sim.faults import describe
 from sim.histories.history import BadHistoryError, History, load
 from sim.histories.records import Ended, Invoked
@@ -29,7 +28,7 @@ from sim.scenarios.fuzz import single_trace_plan
 from sim.scenarios.harms import find_harms
 from sim.scenarios.ignored_settings import print_ignored_settings
 from sim.scenarios.plan_generator import FAULT_FREE_MS
-from sim.scenarios.playable import adapt_plan_to_simulated_time
+from sim.scenarios.real_servers import build_planned_servers
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import Run, Scenario, complete, generate_plan, run
 from sim.world.setup import Setup
@@ -60,10 +59,9 @@ def run_one(args: Namespace) -> int:
     if args.upgrade_to is not None:
         raise UsageError("--upgrade-to needs --start; in simulated time, an `upgrade` fault names its release")
     plan = read_server_choice(args).apply(plan)
-    if (plan.setup or Setup()).real:
-        build_programs(adapt_plan_to_simulated_time(plan)[0])  # It shows its own progress.
-    elif args.keep is not None:
+    if args.keep is not None and not (plan.setup or Setup()).real:
         raise UsageError("--keep applies only to real servers; add --real or --start")
+    build_planned_servers(scenario, plan)
     if args.keep is not None:
         create_run_folder(args.keep)
     if args.plan:
@@ -143,7 +141,8 @@ def check_file(args: Namespace) -> int:
     if args.json:
         print(format_result_json(result, history))
     else:
-        print_verdict(make_console(), result, verbose=args.verbose)
+        print_verdict(console := make_console(), result, verbose=args.verbose)
+        print_server(console, history)
         _print_story_if_requested(args, history, result)
     return choose_exit_code_of_run(result)
 

@@ -54,6 +54,12 @@ def print_verdict(console: Console, result: CheckResult, *, verbose: bool = Fals
         console.print(Text(f"{counts[0].upper()}{counts[1:]}."), soft_wrap=True)
 
 
+def print_server(console: Console, history: History) -> None:
+    """Print which server made a history, if the history says so."""
+    if server := describe_server(history):
+        console.print(Text(f"The servers ran {escape_control_chars(server)}."), soft_wrap=True)
+
+
 def _build_property_table(result: CheckResult) -> Table:
     """Return a row for every property, including those that the run did not check."""
     table = Table(box=None, pad_edge=False)

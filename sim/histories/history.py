@@ -48,7 +48,7 @@ class BadHistoryError(BadInputError):
 class History:
     """The records of one run, in order. ``capture`` holds extra data for diagrams, if capturing was enabled."""
 
-    __slots__ = ("_operations", "_refusals", "_world", "capture", "records", "written_by")
+    __slots__ = ("_operations", "_refusals", "_world", "capture", "ran_on", "records", "written_by")
 
     def __init__(
         self, world: Scheduler | None = None, records: Iterable[Record] = (), capture: Capture | None = None
@@ -57,6 +57,8 @@ class History:
         self.capture = capture
         self.written_by: str = __version__
         """The version of refjs that made the run, or an empty string if a loaded file does not name one."""
+        self.ran_on = ""
+        """Describes the server if the plan alone may not, because a scenario or a command line has chosen it."""
         self._world = world
         self._operations = 0
         self._refusals = Refusals()
@@ -68,7 +70,9 @@ class History:
         Moving the records to a new history lets them be freed without waiting for the simulation's objects.
         """
         records, self.records = self.records, []
-        return History(records=records, capture=self.capture)
+        history = History(records=records, capture=self.capture)
+        history.ran_on = self.ran_on
+        return history
 
     @property
     def now(self) -> Nanos:
@@ -133,12 +137,13 @@ class History:
     def save(self, path: Path) -> None:
         """Write the history to a file as JSON lines. Raise ``OSError`` if the file cannot be written.
 
-        The first line gets the version as its field ``refjs``. The version is no part of the record, so that the same
-        run has the same fingerprint in two versions.
+        The first line gets the version as its field ``refjs``, and the field ``ran_on``. Neither is part of the record,
+        so that the same run has the same fingerprint in two versions.
         """
         lines = list(self.lines())
-        if lines and self.written_by:
-            lines[0] = lines[0][:-1] + b',"refjs":' + msgspec.json.encode(self.written_by) + b"}"
+        for name, value in ((b"ran_on", self.ran_on), (b"refjs", self.written_by)):
+            if lines and value:
+                lines[0] = lines[0][:-1] + b',"%b":%b}' % (name, msgspec.json.encode(value))
         path.write_bytes(b"".join(line + b"\n" for line in lines))
 
 
@@ -155,7 +160,7 @@ def parse_history(data: bytes, path: Path, *, require_end: bool = False) -> Hist
     records: list[Record] = []
     begun: dict[int, Invoked | Reading | Requested] = {}
     ended: set[int] = set()
-    version: object = None
+    first: dict[str, object] = {}
     for number, line in enumerate(data.splitlines(), start=1):
         if not line.strip():
             continue  # text editors often add blank lines
@@ -167,14 +172,15 @@ def parse_history(data: bytes, path: Path, *, require_end: bool = False) -> Hist
         except BadRecordError as error:
             raise BadHistoryError(f"{path}, line {number}: {error}") from error
         if not records:
-            version = json.loads(line).get("refjs")
+            first = json.loads(line)
         records.append(record)
     if not records:
         raise BadHistoryError(f"{path} is empty: {_FIRST_LINE}")
     if require_end and not any(map(_can_end_history, reversed(records))):
         raise BadHistoryError(f"{path} is cut off: it has no `ended` record (use --partial to check it anyway)")
     history = History(records=records)
-    history.written_by = version if isinstance(version, str) else ""
+    history.written_by = version if isinstance(version := first.get("refjs"), str) else ""
+    history.ran_on = server if isinstance(server := first.get("ran_on"), str) else ""
     return history
 
 

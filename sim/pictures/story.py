@@ -24,6 +24,7 @@ from sim.histories.history import History
 from sim.histories.records import Began, Completed, Ended, Mark, Marked, Outcome, Quieted, Requested
 from sim.plans.actions import Converse, Play, describe_action
 from sim.plans.plan import Plan, plan_of
+from sim.plans.server_choice import describe_server
 from sim.world.world import NEVER
 
 INCIDENTS_MAX: Final = 9
@@ -76,7 +77,7 @@ _EVENTS: Final = {
 _REAL_EVENTS: Final = {
     Mark.STARTED: "is started",
     Mark.KILLED: "is killed",
-    Mark.POWER_FAILED: "is killed",
+    Mark.POWER_FAILED: "loses power",
     Mark.PAUSED: "is paused",
     Mark.RESUMED: "is resumed",
     Mark.HEALED: "is no longer cut off",
@@ -103,7 +104,8 @@ def describe_run(history: History, result: CheckResult) -> list[str]:
     """Return a plain-text description of a run as a list of paragraphs."""
     evidence, kills, plan = collect(history), kill_kind(history), plan_of(history)
     if any(began.real for began in history.of(Began)):
-        return [_describe_setup(history, evidence), *describe_real_run_steps(history), _describe_verdict(result)]
+        ending = _summarize_publish_outcomes(evidence, plan), _describe_verdict(result)
+        return [_describe_setup(history, evidence), *describe_real_run_steps(history), *ending]
     incidents = _describe_fault_periods(evidence, kills.words)
     reported = sorted(sorted(incidents, key=lambda incident: -incident.cost)[:INCIDENTS_MAX], key=lambda one: one.begin)
     lines = [_describe_setup(history, evidence), *(incident.text for incident in reported)]
@@ -173,7 +175,8 @@ def _describe_setup(history: History, evidence: Evidence) -> str:
     name = f"{began.scenario}, seed {began.seed}: " if began is not None else ""
     publishers = {publish.client for publishes in evidence.publishes.values() for publish in publishes}
     founders = len(evidence.servers) - sum(mark.mark is Mark.JOINED for mark in evidence.marks)
-    cast = f"{format_count(founders, 'server')} and {format_count(len(publishers), 'publisher')}"
+    which = f" ({server})" if (server := describe_server(history)) else ""
+    cast = f"{format_count(founders, 'server')}{which} and {format_count(len(publishers), 'publisher')}"
     return f"{name}{cast} ran for {_format_seconds(evidence.ended_at)}.{_describe_first_leader(history, evidence)}"
 
 

@@ -29,6 +29,7 @@ from sim.checkers.verdict import CheckResult
 from sim.histories.history import History
 from sim.histories.records import Began, Outcome
 from sim.pictures.figures import COLORS, FAULT, INK, QUIET, legend, literal, tidy
+from sim.plans.server_choice import describe_server
 
 FOLLOWER: Final = "#dfe4ea"
 DOWN: Final = "#fbe4e2"
@@ -198,9 +199,10 @@ def _shade_fault_periods(axes: Axes, evidence: Evidence) -> None:
 def _draw_title(figure: Figure, history: History, result: CheckResult | None) -> None:
     began = next(history.of(Began), None)
     name = f"{literal(began.scenario)}, seed {began.seed}" if began is not None else "a run"
+    ran_on = f"\n{literal(server, _TITLE_LENGTH)}" if (server := describe_server(history)) else ""
     if result is None:
-        figure.suptitle(name, fontsize=13, color=INK, x=0.01, ha="left")
+        figure.suptitle(name + ran_on, fontsize=13, color=INK, x=0.01, ha="left")
         return
     failed = any(not verdict.ok for verdict in result.verdicts)
     shown = literal(describe_result(result), _TITLE_LENGTH)
-    figure.suptitle(f"{shown} ({name})", fontsize=12, color=INK if not failed else BAD, x=0.01, ha="left")
+    figure.suptitle(f"{shown} ({name}){ran_on}", fontsize=12, color=INK if not failed else BAD, x=0.01, ha="left")

@@ -1,17 +1,20 @@
 """Chooses the server that plays a plan, and says which one has played it."""
 
+import re
 from dataclasses import dataclass, field
-from typing import final
+from typing import Final, final
 
 from msgspec.structs import replace
 
-from refjs.support.release_names import NEWEST, REFJS, describe_release
+from refjs.support.release_names import NEWEST, REFJS, describe_imitation, describe_release
 from sim.faults import Upgrade
 from sim.histories.history import History
 from sim.histories.records import Began
 from sim.plans.plan import Plan, plan_of
 from sim.plans.server_config import Config
 from sim.world.setup import Setup
+
+_CHOOSES_ITS_SERVER: Final = re.compile(r"^gallery/|\.py(:|$)")
 
 
 @final
@@ -22,11 +25,11 @@ class ServerChoice:
     release: str | None = None
     real: bool = False
     checkout: str = ""
-    config: Config = field(default_factory=dict)
+    config: Config = field(default_factory=dict, hash=False)
 
     def apply(self, plan: Plan) -> Plan:
         """Return the plan with this server. A plan for refjs that becomes real gets the newest nats-server."""
-        if self == ServerChoice():
+        if self == DEFAULT_SERVER:
             return plan
         setup = plan.setup or Setup()
         is_real = self.real or bool(self.checkout) or (setup.real and self.release != REFJS)
@@ -36,22 +39,30 @@ class ServerChoice:
         return replace(plan, setup=setup, came_to=None)
 
 
-def describe_planned_server(plan: Plan) -> str:
-    """Return the server of a simulated run, such as ``nats-server 2.12.8, upgraded to nats-server 2.15.4``."""
+DEFAULT_SERVER: Final = ServerChoice()
+"""Leaves the choice to the plan and its scenario."""
+
+
+def describe_planned_server(plan: Plan, default: str = REFJS) -> str:
+    """Return the server of a simulated run, such as ``nats-server 2.12.8, upgraded to nats-server 2.15.4``.
+
+    ``default`` is the release that the scenario imitates if the plan names none.
+    """
     setup = plan.setup or Setup()
-    first = setup.release or (NEWEST if setup.real else REFJS)
+    first = setup.release or (NEWEST if setup.real else default)
     releases = dict.fromkeys([first, *(fault.release for fault in plan.faults if isinstance(fault, Upgrade))])
-    names = [
-        f"{'' if setup.real or each == REFJS else 'an imitation of '}{describe_release(each)}" for each in releases
-    ]
+    names = list(map(describe_release if setup.real else describe_imitation, releases))
     names[0] += f" from {setup.checkout}" if setup.checkout else ""
     return ", upgraded to ".join(names)
 
 
 def describe_server(history: History) -> str:
     """Return which server made a history, or an empty string if the history does not say."""
-    plan = plan_of(history)
-    if plan is None:
-        return ""
-    is_in_real_time = next(history.of(Began)).real and not (plan.setup or Setup()).real
-    return "real processes" if is_in_real_time else describe_planned_server(plan)
+    if history.ran_on or (plan := plan_of(history)) is None:
+        return history.ran_on
+    setup = plan.setup or Setup()
+    if next(history.of(Began)).real and not setup.real:
+        return "real processes"
+    # Files of 0.6.0 lack ``ran_on``. There, only a built-in scenario is known to run refjs by default.
+    is_known = setup.release or setup.real or not _CHOOSES_ITS_SERVER.search(plan.scenario)
+    return describe_planned_server(plan) if is_known else ""

@@ -161,6 +161,7 @@ def _play_and_check_plan(fleet: ProcessFleet, scenario: Scenario, plan: Plan) ->
         ended, lag_ns = live.now, live.lag_ns
         history.add(Failed(ended, "server", (f"a client could not parse a response: {error}",)))
     history = History(records=(_name_upgrade_by_option(record, fleet.setup) for record in history.records))
+    history.ran_on = _describe_processes(fleet, first)
     result = check_run(history, promised(scenario, plan), scenario.checkers)
     notes = (*cluster.list_notes(), *_collect_warnings(fleet, cluster, lag_ns))
     spent, files = process_time() - started, fleet.collect_files()
@@ -170,6 +171,13 @@ def _play_and_check_plan(fleet: ProcessFleet, scenario: Scenario, plan: Plan) ->
         for name, version in fleet.versions.items()
     }
     return RealRun(run, (), notes, versions, lag_ns, fleet.installation.folder, fleet.epoch_ns, fleet.is_nats_server)
+
+
+def _describe_processes(fleet: ProcessFleet, first: dict[str, str]) -> str:
+    """Name the servers by the versions that they have announced. Another server can announce any version."""
+    versions = dict.fromkeys([*first.values(), *fleet.versions.values()])
+    name = "nats-server" if fleet.is_nats_server else "a server that announces"
+    return f"{name} {', upgraded to '.join(versions)}, in real time"
 
 
 def _run_fault_phase(fleet: ProcessFleet, history: History, plan: Plan) -> None:

@@ -9,6 +9,7 @@ from typing import Final, final
 import msgspec
 
 from refjs.core.types.units import SECOND, Nanos
+from refjs.support.terminal import escape_control_chars
 from refjs.support.wording import format_count, join_with_and
 from sim.analysis.fault_intervals import FaultInterval, fault_intervals
 from sim.analysis.kills import KillKind, kill_kind
@@ -20,6 +21,7 @@ from sim.checkers.scope import summarise_checks, unchecked_reason
 from sim.checkers.verdict import CheckResult, Kind
 from sim.histories.history import History
 from sim.histories.records import Began, Mark
+from sim.plans.server_choice import describe_server
 from sim.world.capture import Capture
 from sim.world.world import NEVER
 
@@ -99,7 +101,7 @@ class Content(msgspec.Struct, frozen=True):
     verdict: Kind
     properties: list[Property]
     facts: str = ""
-    """A one-line count of the run's servers, clients, publishes and faults."""
+    """A one-line count of the run's servers, clients, publishes and faults, which also says which server ran."""
     summary: str = ""
     """A summary of how many properties were checked and how many were not."""
     headline: str = ""
@@ -165,7 +167,7 @@ def build_report_data(history: History, result: CheckResult, question: str = "")
             Property(v.property_id, v.title, v.kind, v.examined, v.findings, v.note or unchecked_reason(v), v.label)
             for v in result.verdicts
         ],
-        facts=_summarize_run(evidence, began, capture),
+        facts=_summarize_run(evidence, began, capture, describe_server(history)),
         summary=summarise_checks(result),
         headline=describe_result(result),
     )
@@ -177,7 +179,7 @@ def _describe_fault_detail(fault: FaultInterval, kills: KillKind) -> str:
     return "" if fault.detail == fault.what else fault.detail
 
 
-def _summarize_run(evidence: Evidence, began: Began, capture: Capture | None) -> str:
+def _summarize_run(evidence: Evidence, began: Began, capture: Capture | None, server: str) -> str:
     numbers = {
         "server": len(evidence.servers),
         "client": len(began.clients),
@@ -185,6 +187,7 @@ def _summarize_run(evidence: Evidence, began: Began, capture: Capture | None) ->
         "fault": len(fault_intervals(evidence)),
     }
     parts = [format_count(number, what) for what, number in numbers.items()]
+    parts[0] += f" ({escape_control_chars(server)})" if server else ""
     if capture is not None:
         parts.append(format_count(len(capture.messages), "message"))
     return f"{join_with_and(parts)} in {evidence.ended_at / SECOND:.0f} s"

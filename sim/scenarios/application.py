@@ -1,7 +1,8 @@
 """The scenario that runs a user's application, with faults that are timed to hit the application's own requests."""
 
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
+from dataclasses import dataclass
 from functools import cache, partial
 from typing import Final, final
 
@@ -18,14 +19,19 @@ from refjs.support.known_bugs import StreamUsage
 from refjs.support.release_names import NEWEST, REFJS, choose_tested_release, list_missing_guarantees
 from sim.app.entry_point import Main
 from sim.app.host import START_MS, AppHost
+from sim.app.real_samples import add_current_streams, follow_streams, list_unserved_consumers
 from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.deployments.profiles import SAFE, build_profile
+from sim.deployments.real.cluster import RealCluster
 from sim.faults import LEADER, Fault, Kill, Partition, Pause, PowerFailure, StepDown
 from sim.histories.history import History
 from sim.histories.records import AppEvent, AppRan
+from sim.nats_server.builder import read_checkout_release
 from sim.plans.actions import Action, CrashService
 from sim.plans.plan import Plan
-from sim.scenarios.scenario import Cluster, Run, Scenario, run
+from sim.plans.server_choice import ServerChoice
+from sim.scenarios.real_servers import build_planned_servers
+from sim.scenarios.scenario import Cluster, Guest, Run, Scenario, run
 from sim.world.network import Network
 from sim.world.server import ProcessState
 from sim.world.setup import Setup
@@ -50,21 +56,36 @@ class _Noticed:
         self.usage.add_replica(host)
 
 
+@final
+@dataclass(frozen=True, slots=True)
+class _Guest:
+    """The guest of an application's scenario. ``rebuild`` returns that scenario for another setup."""
+
+    host: Guest
+    rebuild: Callable[[Setup], Scenario]
+
+    def __call__(self, world: World, history: History, cluster: Cluster, plan: Plan) -> AbstractContextManager[None]:
+        return self.host(world, history, cluster, plan)
+
+
 def build_application_scenario(name: str, load: Callable[[], Main], file: str, setup: Setup | None = None) -> Scenario:
     """Return the scenario for the application that ``load`` returns. ``load`` is called once for each run.
 
-    Without ``setup``, the servers behave like the newest nats-server.
+    Without ``setup``, the servers imitate the newest nats-server.
     """
     noticed = _Noticed()
     healthy: dict[tuple[int, str], list[Conduct]] = {}  # the last run without faults, by its seed and setup
 
     @contextmanager
     def host(world: World, history: History, cluster: Cluster, plan: Plan) -> Iterator[None]:
-        assert isinstance(cluster, JetStreamCluster)
+        assert isinstance(cluster, JetStreamCluster | RealCluster)
         noticed.used.clear()
         noticed.usage = StreamUsage()
         app, key = AppHost(load, file, world, cluster), (world.seed, repr(plan.setup))
-        ran = replace(app.run_application(plan), used_guarantees=tuple(sorted(noticed.used)))
+        if isinstance(cluster, RealCluster):
+            ran = _run_on_real_servers(app, world, cluster, plan, noticed.usage)
+        else:
+            ran = replace(app.run_application(plan), used_guarantees=tuple(sorted(noticed.used)))
         ran = replace(ran, known_bugs=tuple(noticed.usage.list_known_bugs((plan.setup or Setup()).release or REFJS)))
         limit = (plan.setup or Setup()).stall_after_ms * MILLISECOND or STALL_AFTER
         if not plan.faults and not plan.clients:
@@ -91,8 +112,39 @@ def build_application_scenario(name: str, load: Callable[[], Main], file: str, s
 
     question = "The application runs while servers fail. Do its assertions hold?"
     deploy, setup = partial(_deploy_cluster, noticed), setup or Setup(release=NEWEST)
-    scenario = Scenario(name, question, deploy, plan, (), setup, (), guest=host, rehearsal=rehearse)
+    rebuild = partial(build_application_scenario, name, load, file)
+    scenario = Scenario(name, question, deploy, plan, (), setup, (), guest=_Guest(host, rebuild), rehearsal=rehearse)
     return scenario
+
+
+def _run_on_real_servers(app: AppHost, world: World, cluster: RealCluster, plan: Plan, usage: StreamUsage) -> AppRan:
+    app.list_unserved_consumers = partial(list_unserved_consumers, cluster)
+    follow_streams(world, cluster, usage)
+    ran = app.run_application(plan)
+    add_current_streams(world, cluster, usage)
+    return replace(ran, at=world.now)
+
+
+def move_to_real_servers(scenario: Scenario, server: ServerChoice) -> Scenario:
+    """Return an application's scenario on the chosen real servers, which are built now. Any other stays as it is.
+
+    The faults are timed by a run without faults, so that run needs the same servers.
+    """
+    if not isinstance(scenario.guest, _Guest) or not (server.real or server.config):
+        return scenario
+    moved = scenario.guest.rebuild(_choose_real_setup(scenario.setup, server))
+    build_planned_servers(moved, replace(_NO_FAULTS, setup=moved.setup, clients=()))
+    return moved
+
+
+def _choose_real_setup(setup: Setup, server: ServerChoice) -> Setup:
+    """Return an application's setup on the chosen real servers, or raise ``BadInputError``."""
+    if setup.without:
+        raise BadInputError("only refjs has guarantees to switch off, so `without` does not apply to real servers")
+    setup = server.apply(replace(_NO_FAULTS, setup=setup)).setup or setup
+    if not setup.real:
+        raise BadInputError("only real servers read a configuration file; also choose `real` or a checkout")
+    return replace(setup, release=read_checkout_release(setup.checkout)) if setup.checkout else setup
 
 
 def parse_setup(release: object, without: Iterable[object]) -> Setup:

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import lru_cache, partial
+from pathlib import Path
 from typing import Final, NamedTuple, final
 
 import msgspec
@@ -14,7 +15,10 @@ from sim.app.host import START_MS
 from sim.checkers.verdict import Kind
 from sim.histories.records import AppRan
 from sim.plans.plan import Plan
+from sim.plans.server_choice import DEFAULT_SERVER, ServerChoice
+from sim.scenarios.application import move_to_real_servers, parse_setup
 from sim.scenarios.custom import load_application
+from sim.scenarios.real_servers import load_server_choice
 from sim.scenarios.scenario import Run, Scenario, collect_garbage, generate_plan, run
 from sim.search.shrinking import shrink
 from sim.world.setup import Setup
@@ -38,6 +42,7 @@ class Application(NamedTuple):
     name: str
     setup_json: bytes
     search_id: int
+    server: ServerChoice = DEFAULT_SERVER
 
 
 @final
@@ -78,19 +83,36 @@ class Observations:
             self.failure = failing.seed, smaller
 
 
-def first_failure(
-    scenario: Scenario, seeds: Iterable[int], release: str | None = None, *, seen: Observations | None = None
+def first_failure(  # noqa: PLR0913 - one keyword for each option that chooses the server
+    scenario: Scenario,
+    seeds: Iterable[int],
+    release: str | None = None,
+    *,
+    real: bool = False,
+    checkout: str | Path | None = None,
+    config: str | Path | None = None,
+    seen: Observations | None = None,
 ) -> tuple[int, Run] | None:
-    """Return the first seed that fails and its shrunk run, or None."""
-    seen = seen or Observations()
-    if failing := seen.find_failure(map(partial(play_seed, scenario, release=release), seeds)):
+    """Return the first seed that fails and its shrunk run, or None. The server is chosen as on the command line."""
+    seen, server = seen or Observations(), choose_server(release, real=real, checkout=checkout, config=config)
+    scenario = move_to_real_servers(scenario, server)
+    if failing := seen.find_failure(map(partial(play_seed, scenario, server=server), seeds)):
         seen.shrink_failure(scenario, failing)
     return seen.failure
 
 
-def play_seed(scenario: Scenario, seed: int, *, release: str | None, only_assertions: bool = False) -> Played:
+def choose_server(release: object, *, real: bool, checkout: object, config: object) -> ServerChoice:
+    """Return the server that a caller in Python names, or raise ``BadInputError``."""
+    folder, file = (None if each is None else Path(str(each)) for each in (checkout, config))
+    parsed = None if release in (None, "") else parse_setup(release, ()).release
+    return load_server_choice(parsed, real=real, checkout=folder, config=file)
+
+
+def play_seed(
+    scenario: Scenario, seed: int, *, server: ServerChoice = DEFAULT_SERVER, only_assertions: bool = False
+) -> Played:
     """Run one seed. With ``only_assertions``, another exception under a fault is no failure."""
-    outcome = run(scenario, seed, generate_plan(scenario, seed, release))
+    outcome = run(scenario, seed, server.apply(generate_plan(scenario, seed)))
     failed = {each.property_id for each in outcome.result.verdicts if not each.ok}
     is_excused = only_assertions and failed == {"exception"} and bool(outcome.plan.faults or outcome.plan.clients)
     return Played(seed, list(outcome.history.of(AppRan)), is_excused, outcome if failed and not is_excused else None)
@@ -99,14 +121,14 @@ def play_seed(scenario: Scenario, seed: int, *, release: str | None, only_assert
 def load_and_play_seed(application: Application, seed: int, *, only_assertions: bool) -> Played:
     """Run one seed in a worker."""
     collect_garbage()
-    scenario = load_application_once(application)
-    return play_seed(scenario, seed, release=scenario.setup.release or None, only_assertions=only_assertions)
+    return play_seed(load_application_once(application), seed, only_assertions=only_assertions)
 
 
 @lru_cache(maxsize=1)
 def load_application_once(application: Application) -> Scenario:
     """Return the application's scenario, which remembers its run without faults."""
-    return load_application(application.name, msgspec.json.decode(application.setup_json, type=Setup))
+    scenario = load_application(application.name, msgspec.json.decode(application.setup_json, type=Setup))
+    return move_to_real_servers(scenario, application.server)
 
 
 def _check_first_run_still_passes(scenario: Scenario) -> None:

@@ -23,7 +23,7 @@ from refjs.sim_app.observation.stalls import STALL_AFTER
 from refjs.support.bad_input import BadInputError
 from refjs.support.exit_codes import Exit
 from refjs.support.known_bugs import describe_known_bugs
-from refjs.support.release_names import choose_tested_release
+from refjs.support.release_names import choose_tested_release, describe_imitation
 from refjs.support.terminal import escape_control_chars
 from refjs.support.verdict_kind import Kind
 from refjs.support.wording import format_count
@@ -104,7 +104,8 @@ def _report_search(args: Namespace, seen: Findings, verdict: Verdict) -> None:
         print(msgspec.json.encode(verdict.as_json() | _build_json(args, seen, files)).decode())
     else:
         verdict.print_headline()
-        for line in [*_describe_findings(args, seen, files), *_list_remarks(args, seen, verdict.kind)]:
+        server = f"The servers ran {describe_imitation(args.release)}."
+        for line in [*_describe_findings(args, seen, files), server, *_list_remarks(args, seen, verdict.kind)]:
             print(escape_control_chars(line))
     for finding, file in zip(found, files, strict=False):
         if file != args.plan:
@@ -136,6 +137,7 @@ def _build_json(args: Namespace, seen: Findings, files: list[Path]) -> dict[str,
     for failure, file in zip(failures, files, strict=False):
         failure["plan_file"] = str(file)
     result: dict[str, object] = {"release": args.release, "seeds": 1 if args.plan else seen.runs}
+    result["server"] = describe_imitation(args.release)
     result |= {"faults": seen.faults, "tests": seen.count_judged_tests(), "left_out": seen.left_out}
     optional = {
         "used_guarantees": sorted(seen.used_guarantees),

@@ -1,7 +1,7 @@
 """Follows an application's pull consumers and watchers, and measures how long each leaves the servers' data unread."""
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from typing import Any, Final, final
 
@@ -60,6 +60,22 @@ class _Reader:
 
     def record_activity(self, until: Nanos) -> None:
         self.active_at, self.silence = max(self.active_at, until), None
+
+    def is_subscribed(self, subjects: set[Subject]) -> bool:
+        parent = self.inbox.rpartition(b".")[0]
+        return not subjects.isdisjoint((self.inbox, parent + b".*", parent + b".>"))
+
+    def measure_silence(self, now: Nanos, lack: Silence | None, calm_since: Nanos) -> None:
+        if lack is None:
+            self.behind_since = None
+            return
+        self.behind_since = now if self.behind_since is None else self.behind_since
+        self.silence = lack._replace(lasting=now - max(self.behind_since, self.active_at, calm_since))
+        self.longest = max(self.longest, self.silence.lasting)
+
+    def describe_stopped_pulls(self) -> Silence:
+        name = f"consumer {printable(self.consumer)} of stream {printable(self.stream)}"
+        return Silence(f"{name} stopped pulling, although messages were waiting", could_be_done=True)
 
 
 @final
@@ -180,7 +196,7 @@ class Readers:
     # -- the servers' state -------------------------------------------------------------------------------------
 
     def is_look_due(self, now: Nanos) -> bool:
-        """Return whether it is time to call ``compare_with_servers``."""
+        """Return whether it is time to compare the readers with the servers."""
         return now >= self._next_look and bool(self._all)
 
     def compare_with_servers(self, now: Nanos, brokers: Iterable[Broker], calm_since: Nanos) -> None:
@@ -191,19 +207,26 @@ class Readers:
         subscribed = {each.subject for connection in connections for each in connection.subs.values()}
         watched: set[Subject] = set()
         for reader in (*self._consumers.values(), *self._watchers.values()):
-            host, parent, lack = hosts.get(reader.stream), reader.inbox.rpartition(b".")[0], None
-            if host is not None and not subscribed.isdisjoint((reader.inbox, parent + b".*", parent + b".>")):
+            host, lack = hosts.get(reader.stream), None
+            if host is not None and reader.is_subscribed(subscribed):
                 is_consumer = reader.role is Role.CONSUMER
                 lack = self._check_consumer(reader, host) if is_consumer else self._check_watcher(reader, host, watched)
-            if lack is None:
-                reader.behind_since = None
-                continue
-            reader.behind_since = now if reader.behind_since is None else reader.behind_since
-            reader.silence = lack._replace(lasting=now - max(reader.behind_since, reader.active_at, calm_since))
-            reader.longest = max(reader.longest, reader.silence.lasting)
+            reader.measure_silence(now, lack, calm_since)
         for stream in self._values.keys() & hosts.keys():  # A later watcher cannot miss a key that is gone already.
             kept, values = hosts[stream].replica.stream.store.subjects, self._values[stream]
             self._values[stream] = {key: each for key, each in values.items() if key in watched or kept.get(key)}
+
+    def compare_with_reports(
+        self, now: Nanos, unserved: Collection[tuple[str, str]], subscribed: set[Subject], calm_since: Nanos
+    ) -> None:
+        """Do the same for servers that are known only from their consumer info, which cannot tell what a watcher lacks.
+
+        ``unserved`` has the stream and the name of each consumer that has new messages, but no pull request.
+        """
+        self._next_look = now + _LOOK_EVERY
+        for key, reader in self._consumers.items():
+            is_behind = key in unserved and reader.is_subscribed(subscribed)
+            reader.measure_silence(now, reader.describe_stopped_pulls() if is_behind else None, calm_since)
 
     def _check_consumer(self, reader: _Reader, stream: StreamHost) -> Silence | None:
         if (host := stream.consumers.get(reader.consumer)) is None:
@@ -212,8 +235,7 @@ class Readers:
         waiting = consumer.num_pending + sum(each not in received for each in consumer.unacked_seqs())
         if not waiting or host.service.active() or consumer.is_paused(host.engine.now):
             return None
-        name = f"consumer {printable(reader.consumer)} of stream {printable(reader.stream)}"
-        return Silence(f"{name} stopped pulling, although messages were waiting", could_be_done=True)
+        return reader.describe_stopped_pulls()
 
     def _check_watcher(self, reader: _Reader, stream: StreamHost, watched: set[Subject]) -> Silence | None:
         for host in stream.consumers.values():  # The response with the consumer's name may have been lost.

@@ -14,6 +14,7 @@ from refjs.core.types.message import Message
 from refjs.core.types.units import SECOND, Nanos
 from refjs.core.wire import headers
 from refjs.core.wire.client import ClientParser, MsgReceived
+from refjs.core.wire.operations import Subscribe, Unsubscribe
 from refjs.core.wire.parser import Parser
 from refjs.explain_rules.ack_mistakes import parse_ack_subject
 from refjs.explain_rules.phrases import printable
@@ -79,6 +80,8 @@ class Traffic:
         self.server = server
         self._journal = journal
         self.who = who
+        self.subscriptions: dict[bytes, bytes] = {}
+        """The subject of each subscription by its ID, without those that are to end after some messages."""
         self._up = Parser()
         self._down = ClientParser()
         self._requests: dict[bytes, tuple[Event, str, Message]] = {}
@@ -106,6 +109,10 @@ class Traffic:
         for message in self._up.feed(data):
             if isinstance(message, Message):
                 self.record_message(message)
+            elif isinstance(message, Subscribe):
+                self.subscriptions[message.sid] = message.subject
+            elif isinstance(message, Unsubscribe):
+                self.subscriptions.pop(message.sid, None)
 
     def record_message(self, message: Message) -> None:
         """Record a message from the application. A pull request gets no event."""

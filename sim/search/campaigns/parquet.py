@@ -22,6 +22,10 @@ SCHEMA: Final = pa.schema(
         ("waited_ns", pa.int64()),
         ("leaderless_ns", pa.int64()),
         ("plan", pa.string()),
+        ("server", pa.string()),
+        ("real", pa.bool_()),
+        ("checkout", pa.string()),
+        ("config", pa.string()),
     ]
 )
 

@@ -22,7 +22,9 @@ from refjs.support.input_files import RECORDS_MAX, read_input_file
 from refjs.support.lazy_names import missing_extra_message
 from sim.checkers.verdict import Kind
 from sim.limits import INT64_MAX
+from sim.nats_server.builder import build_server, read_checkout_release
 from sim.plans.plan import Plan
+from sim.plans.server_choice import DEFAULT_SERVER, ServerChoice
 from sim.scenarios.custom import file_part_of_name
 
 PARQUET: Final = ".parquet"
@@ -30,11 +32,10 @@ LINES: Final = ".jsonl"
 _DIGEST_LENGTH: Final = 12
 _ROW_BEGINS: Final = b'{"scenario":'
 
-Key = tuple[str, str, str, int]
-"""Identifies a run by its scenario, imitated release, plan digest and seed.
-
-An empty release name stands for the release that the scenario imitates by default.
-"""
+ServerKey = tuple[str, bool, str, str]
+"""The choice of the server: the release or an empty string, ``real``, the checkout, and the settings' digest."""
+Key = tuple[str, ServerKey, str, int]
+"""Identifies a run by its scenario, server, plan digest and seed."""
 
 
 class BadResultsError(BadInputError):
@@ -57,18 +58,25 @@ class Row(msgspec.Struct, frozen=True):
     code: str
     """The digest of the source code that ran. Two results are comparable only if the same code produced them."""
     release: str | None = None
-    """The release that the servers imitated, or None for the scenario's default."""
+    """The release that the campaign chose, or None for the default."""
     waited_ns: Nanos = 0
     """The longest time that a client waited for the response to a publish."""
     leaderless_ns: Nanos | None = None
     """The longest time that a group had no leader, or None if leaders were not recorded or the run had one server."""
     plan: str = ""
     """The digest of the campaign's fixed plan, or an empty string if the seed generated the plan."""
+    server: str = ""
+    """The server that ran, such as ``an imitation of nats-server 2.15.4``. Files up to 0.6.0 lack it."""
+    real: bool = False
+    """Whether the campaign chose nats-server itself. A fixed plan can also do so, which only ``server`` shows."""
+    checkout: str = ""
+    config: str = ""
+    """The digest of the settings that the campaign gave the servers, or an empty string."""
 
     @property
     def key(self) -> Key:
         """The identity of the run. A results file holds one row for each key."""
-        return self.scenario, self.release or "", self.plan, self.seed
+        return self.scenario, (self.release or "", self.real, self.checkout, self.config), self.plan, self.seed
 
 
 @cache
@@ -77,19 +85,25 @@ def code_digest() -> str:
     state = sha256()
     for package in (refjs, sim):
         root = Path(package.__path__[0])
-        for file in sorted(root.rglob("*.py")):
+        for file in sorted([*root.rglob("*.py"), *root.rglob("*.go")]):
             if file.is_relative_to(root / "models"):
                 continue  # Simulation runs do not use the ``models`` directory, which is a symlink in a checkout.
             state.update(file.relative_to(root).as_posix().encode() + b"\0" + file.read_bytes())
     return state.hexdigest()[:_DIGEST_LENGTH]
 
 
-def scenario_code_digest(scenario: str) -> str:
-    """Return a digest of the code that a scenario depends on, including a user's scenario file."""
-    file = file_part_of_name(scenario)
-    if file is None:
-        return code_digest()
-    return sha256(code_digest().encode() + read_input_file(file)).hexdigest()[:_DIGEST_LENGTH]
+def scenario_code_digest(scenario: str, server: ServerChoice = DEFAULT_SERVER, plan: Plan | None = None) -> str:
+    """Return a digest of the code that a campaign runs, including a user's scenario file and nats-server's checkout."""
+    file, setup = file_part_of_name(scenario), server.apply(plan or Plan(0, 1)).setup
+    parts = [] if file is None else [read_input_file(file)]
+    if setup is not None and setup.real and setup.checkout:  # The program's name is the digest of its source.
+        parts.append(build_server(read_checkout_release(setup.checkout), setup.checkout).name.encode())
+    return sha256(code_digest().encode() + b"".join(parts)).hexdigest()[:_DIGEST_LENGTH] if parts else code_digest()
+
+
+def config_digest(server: ServerChoice) -> str:
+    """Return a digest of the chosen settings, or an empty string if there are none."""
+    return sha256(msgspec.json.encode(server.config)).hexdigest()[:_DIGEST_LENGTH] if server.config else ""
 
 
 def plan_digest(plan: Plan | None) -> str:
@@ -122,11 +136,12 @@ class Results:
         return whole, {row.key: row for row in [*rows, *lines]}
 
     def find_completed_runs(
-        self, scenario: str, seeds: range, release: str | None = None, plan: Plan | None = None
+        self, scenario: str, seeds: range, server: ServerChoice = DEFAULT_SERVER, plan: Plan | None = None
     ) -> dict[int, Row]:
-        """Return the stored runs that used the current code, the same release and the same plan, keyed by seed."""
-        wanted = scenario, release, plan_digest(plan), scenario_code_digest(scenario)
-        found = (row for row in self._rows.values() if (row.scenario, row.release, row.plan, row.code) == wanted)
+        """Return the stored runs that used the current code, the same server and the same plan, keyed by seed."""
+        chosen = server.release or "", server.real, server.checkout, config_digest(server)
+        wanted = scenario, chosen, plan_digest(plan), scenario_code_digest(scenario, server, plan)
+        found = (row for row in self._rows.values() if (*row.key[:-1], row.code) == wanted)
         return {row.seed: row for row in sorted(found, key=lambda row: row.seed) if row.seed in seeds}
 
     def check_seeds_storable(self, seeds: range) -> None:
