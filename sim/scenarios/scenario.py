@@ -19,7 +19,7 @@ from refjs.support.release_names import REFJS
 from sim.checkers.catalogue import PROPERTY_IDS
 from sim.checkers.verdict import CheckResult
 from sim.deployments.deployment import Served
-from sim.deployments.profiles import build_profile
+from sim.deployments.profiles import ServerProfiles, build_profile
 from sim.deployments.real.cluster import RealCluster
 from sim.deployments.real.simulated_fleet import SimulatedFleet, build_programs
 from sim.deployments.standalone_server import StandaloneServer
@@ -30,7 +30,7 @@ from sim.plans.actions import Action, client_names, default_workload
 from sim.plans.locations import Locations
 from sim.plans.nemesis import Deployment, Nemesis
 from sim.plans.plan import BadPlanError, Plan, check, with_trace_files
-from sim.plans.server_choice import describe_server
+from sim.plans.server_choice import ServerChoice, describe_planned_server, describe_server
 from sim.scenarios.crashes import record_from_exception
 from sim.scenarios.harms import HARMFUL, keep_harmful_violations
 from sim.scenarios.playable import adapt_plan_to_simulated_time, check_playable
@@ -142,15 +142,7 @@ def generate_plan(scenario: Scenario, seed: int, release: str | None = None) -> 
     plan = complete(scenario, seed, scenario.plan(World(seed).stream("plan"), scenario.setup.server_names))
     if scenario.draw_sizes is not None:
         plan = scenario.draw_sizes(World(seed).stream("sizes"), plan)
-    return with_release(plan, release)
-
-
-def with_release(plan: Plan, release: str | None) -> Plan:
-    """Return a plan whose servers imitate the given release, or the unchanged plan if ``release`` is None."""
-    if release is None:
-        return plan
-    setup = msgspec.structs.replace(plan.setup or Setup(), release=release)
-    return msgspec.structs.replace(plan, setup=setup, came_to=None)
+    return ServerChoice(release).apply(plan)
 
 
 def complete(scenario: Scenario, seed: int, plan: Plan) -> Plan:
@@ -291,6 +283,8 @@ def deploy(scenario: Scenario, world: World, history: History, plan: Plan) -> tu
     setup, actions = plan.setup or Setup(), plan.clients or ()
     network = Network(world, Locations(setup, actions).build_topology(plan.server_names), setup.weather)
     cluster = scenario.deploy(world, network, history, setup, actions)
+    profiles: ServerProfiles | None = getattr(cluster, "profiles", None)
+    history.ran_on = describe_planned_server(plan, REFJS if profiles is None else profiles["n1"].release)
     for name in setup.leaf_node_names:
         if not _is_served(cluster):
             raise BadPlanError("this scenario has no JetStream servers that could be a hub; remove `leaf_nodes`")
