@@ -26,7 +26,7 @@ from sim.deployments.standalone_server import StandaloneServer
 from sim.faults import Reconfigure, Upgrade
 from sim.histories.history import History
 from sim.histories.records import Began, Ended, Failed
-from sim.plans.actions import Action, client_names, default_workload
+from sim.plans.actions import Action, CrashService, client_names, default_workload
 from sim.plans.locations import Locations
 from sim.plans.nemesis import Deployment, Nemesis
 from sim.plans.plan import BadPlanError, Plan, check, with_trace_files
@@ -304,7 +304,9 @@ def _execute_on_real_servers(
     setup = plan.setup or Setup()
     network = Network(world, Locations(setup, plan.clients or ()).build_topology(plan.server_names), setup.weather)
     with closing(SimulatedFleet(plan, network, history.capture)) as fleet:
-        cluster = RealCluster(fleet, history, plan)
+        # A guest crashes its own services. Without one, the workload refuses these actions.
+        actions = tuple(each for each in plan.clients or () if not (scenario.guest and isinstance(each, CrashService)))
+        cluster = RealCluster(fleet, history, msgspec.structs.replace(plan, clients=actions))
         try:
             _execute_plan(scenario, world, history, plan, (network, cluster))
         finally:
