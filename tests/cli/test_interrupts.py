@@ -30,7 +30,7 @@ _DRIVER: Final = shlex.join([sys.executable, str(ROOT / "tests/conform_client/br
 _SEARCHES: Final = {
     "campaign": (["sim", "campaign", "raft_group", "--jobs", "2"], 130),
     "explore": (["sim", "explore", "--scenario", "raft_fuzz", "--jobs", "1", "--seed", "1"], 130),
-    "explore --start": (["sim", "explore", "--start", _SERVER, "--jobs", "1"], 130),
+    "explore --real": (["sim", "explore", "--real", "--jobs", "1", "--seed", "1"], 130),
     "app": (["sim", "app", "idle.py:main"], 130),
     "app --exec": (["sim", "app", "--exec", "sleep 600"], 130),
     "hunt": (["conform", "hunt", "--start", _SERVER, "--random-only"], 6),
@@ -57,7 +57,9 @@ async def main(servers):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("search", _SEARCHES)
+@pytest.mark.parametrize(
+    "search", [pytest.param(each, marks=[pytest.mark.needs("go")] if "--real" in each else []) for each in _SEARCHES]
+)
 def test_interrupted_search_without_a_failure_is_inconclusive(search: str, tmp_path: Path) -> None:
     """A terminal signals the whole process group. A surviving worker would keep the pipes open."""
     words, code = _SEARCHES[search]

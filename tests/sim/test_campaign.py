@@ -24,6 +24,7 @@ from refjs.support.wording import format_count
 from sim.analysis.waits import longest_waits
 from sim.checkers.verdict import Kind
 from sim.histories.records import Ended, Mark, Marked
+from sim.plans.server_choice import ServerChoice
 from sim.search.campaigns.results import BadResultsError, Results, Row, code_digest
 from sim.search.campaigns.runner import campaign, play
 from sim.search.workers import open_workers
@@ -290,7 +291,7 @@ def test_parquet_results_are_deduplicated_sorted_and_resumable(tmp_path: Path) -
     out = tmp_path / "runs.parquet"
     for seed, release in ((2, None), (1, None), (2, None), (1, "2.15.4")):
         with Results(out) as results:
-            results.add(play("raft_group", seed, release))
+            results.add(play("raft_group", seed, ServerChoice(release)))
 
     assert parquet.read_table(out).column("seed").to_pylist() == [1, 2, 1]
     assert parquet.read_table(out).column("release").to_pylist() == [None, None, "2.15.4"]

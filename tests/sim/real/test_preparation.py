@@ -3,6 +3,7 @@
 import json
 from contextlib import closing
 from pathlib import Path
+from threading import Event
 
 import msgspec
 import pytest
@@ -14,14 +15,17 @@ from refjs.support.bad_input import BadInputError
 from sim import faults as f
 from sim.checkers.scope import unchecked_properties
 from sim.clients.info_responses import Peer, Placement
-from sim.deployments.real.configuration import read_operator_config, render_server_config
+from sim.deployments.real.cluster import _allow_direct_gets
 from sim.deployments.real.monitoring import StreamDetail
+from sim.faults.store_folder import StoreFolder
 from sim.histories.history import History
 from sim.histories.records import Began, Completed, Ended, Mark, Marked, Outcome, Reading
 from sim.plans.actions import AddStream, Crash, Play, default_workload
 from sim.plans.plan import Plan, check, load_plan
-from sim.real.processes import RealHost, Store, Supervisor
-from sim.scenarios.playable import adapt_plan_to_real_servers, with_allow_direct
+from sim.plans.server_config import read_server_config
+from sim.real.fleet import Installation, ProcessFleet
+from sim.real.processes import Supervisor
+from sim.scenarios.playable import adapt_plan_to_real_time
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.run_checks import check_run
 from sim.scenarios.scenario import generate_plan
@@ -47,7 +51,7 @@ def test_fault_unsupported_on_real_servers_is_listed_with_a_substitute() -> None
     """A clock fault is dropped, and a power failure becomes a kill of each target."""
     faults = f.Kill(1, 1), f.ClockDrift(2, 1), f.PowerFailure(3, 5, ("n1", "n2"))
 
-    plan, omitted = adapt_plan_to_real_servers(Plan(10, 20, faults, default_workload()), can_upgrade=False)
+    plan, omitted = adapt_plan_to_real_time(Plan(10, 20, faults, default_workload()), can_upgrade=False)
 
     assert plan.faults == (f.Kill(1, 1), f.Kill(3, 5, "n1"), f.Kill(3, 5, "n2"))
     assert [(each.step, each.instead) for each in omitted] == [
@@ -60,24 +64,22 @@ def test_an_upgrade_needs_a_second_command() -> None:
     """Without a second command, an upgrade is listed and played as a rolling restart."""
     plan = Plan(10, 20, (f.Upgrade(1, 6, ("n1", "n2"), Release.REFJS, 2),), default_workload())
 
-    assert adapt_plan_to_real_servers(plan, can_upgrade=True)[0].faults == plan.faults
-    assert adapt_plan_to_real_servers(plan, can_upgrade=False)[0].faults == (f.RollingRestart(1, 6, ("n1", "n2"), 2),)
+    assert adapt_plan_to_real_time(plan, can_upgrade=True)[0].faults == plan.faults
+    assert adapt_plan_to_real_time(plan, can_upgrade=False)[0].faults == (f.RollingRestart(1, 6, ("n1", "n2"), 2),)
 
 
 def test_the_steps_of_a_dropped_client_are_dropped_too() -> None:
     """The played plan does not refer to a client that plays conformance traces."""
     clients = (*default_workload(), Play(0, "s", ("streams/*",)), Crash(5, "s", 1))
 
-    plan, omitted = adapt_plan_to_real_servers(Plan(10, 20, (f.SlowClient(1, 1, "s"),), clients), can_upgrade=False)
+    plan, omitted = adapt_plan_to_real_time(Plan(10, 20, (f.SlowClient(1, 1, "s"),), clients), can_upgrade=False)
 
     assert (plan.clients, plan.faults, len(omitted)) == (default_workload(), (), 2)
 
 
 def test_real_servers_get_their_full_election_timeouts() -> None:
     """A plan for shortened timeouts gets the normal deadlines, and a recovery phase that is long enough for them."""
-    plan, _ = adapt_plan_to_real_servers(
-        Plan(1_000, 5_000, (), default_workload(), Setup(quicker=10)), can_upgrade=False
-    )
+    plan, _ = adapt_plan_to_real_time(Plan(1_000, 5_000, (), default_workload(), Setup(quicker=10)), can_upgrade=False)
 
     assert (plan.setup, plan.end_ms) == (Setup(), 36_000)
 
@@ -86,12 +88,12 @@ def test_real_servers_get_their_full_election_timeouts() -> None:
 def test_plan_adapted_for_real_servers_is_still_valid(name: str) -> None:
     """Removing steps from a generated plan leaves a valid plan."""
     for seed in range(5):
-        check(adapt_plan_to_real_servers(generate_plan(SCENARIOS[name], seed), can_upgrade=False)[0])
+        check(adapt_plan_to_real_time(generate_plan(SCENARIOS[name], seed), can_upgrade=False)[0])
 
 
 def test_streams_allow_direct_gets_unless_they_are_mirrored() -> None:
     """A mirror must not inherit the right to answer for its origin."""
-    actions = with_allow_direct((AddStream(0, "A"), AddStream(0, "B", mirror="A")))
+    actions = _allow_direct_gets((AddStream(0, "A"), AddStream(0, "B", mirror="A")))
 
     assert [each.config for each in actions if isinstance(each, AddStream)] == [{}, {"allow_direct": True}]
 
@@ -99,12 +101,13 @@ def test_streams_allow_direct_gets_unless_they_are_mirrored() -> None:
 def test_only_tuning_settings_are_taken_from_a_production_config(tmp_path: Path) -> None:
     """No listener, remote, path or secret of a production file reaches a test server."""
     (tmp_path / "nats.conf").write_text(PRODUCTION)
-    tuning = read_operator_config(tmp_path / "nats.conf")
+    tuning = read_server_config(tmp_path / "nats.conf")
     with closing(Supervisor()) as supervisor:
-        host = RealHost(supervisor, "n1", tmp_path, (), str)
-        text = render_server_config(
-            host, tuning.with_sync_interval("always"), ServerSettings(tags=("a",)), {"n1": 7, "n2": 8}, accounts=False
-        )
+        plan = Plan(1, 2, setup=Setup(2, sync_interval="always", config=tuning.config))
+        fleet = ProcessFleet(supervisor, Installation((), (), tmp_path), plan, Event())
+        with closing(fleet.relay.poller):
+            fleet.configuration.change("n1", ServerSettings(tags=("a",)))
+            text, ports = fleet._render_config(fleet.all["n1"]), list(fleet.relay.ports.values())
 
     config = json.loads(text)
     assert parse_text(text, "", {}).keys() == config.keys()
@@ -112,9 +115,9 @@ def test_only_tuning_settings_are_taken_from_a_production_config(tmp_path: Path)
     assert (config["max_payload"], config["cluster"]["pool_size"], config["server_tags"]) == (65_536, 5, ["a"])
     assert (config["jetstream"]["max_file_store"], config["jetstream"]["sync_interval"]) == (2 << 30, "always")
     assert config["jetstream"]["key"]
-    assert config["cluster"]["routes"] == ["nats://127.0.0.1:7", "nats://127.0.0.1:8"]
+    assert config["cluster"]["routes"] == [f"nats://127.0.0.1:{port}" for port in ports]
     assert set(tuning.ignored) == {
-        *("listen", "log_file", "authorization", "leafnodes"),
+        *("listen", "log_file", "authorization", "leafnodes.remotes"),
         *("jetstream.store_dir", "cluster.listen", "cluster.routes"),
     }
 
@@ -130,7 +133,7 @@ def test_corruption_targets_the_right_nats_server_files(tmp_path: Path) -> None:
     for name in names:
         (tmp_path / "jetstream" / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / "jetstream" / name).write_bytes(b"data")
-    store = Store(tmp_path)
+    store = StoreFolder(tmp_path)
 
     assert {kind: files_of_kind(store, kind) for kind in classes} == classes
     flip_bits(store, Rng(1), f.FileClass.META, 1)
@@ -160,7 +163,7 @@ def test_example_plans_run_unchanged_on_real_servers(path: Path) -> None:
     check(plan)
 
     assert plan.scenario in SCENARIOS
-    assert adapt_plan_to_real_servers(plan, can_upgrade=False) == (plan, [])
+    assert adapt_plan_to_real_time(plan, can_upgrade=False) == (plan, [])
 
 
 @pytest.mark.parametrize(
@@ -169,13 +172,13 @@ def test_example_plans_run_unchanged_on_real_servers(path: Path) -> None:
         (["leader_crash", "--start", "sh"], "must contain {config}"),
         (["leader_crash", "--start", "sh '{config}"], "not a valid command line"),
         (["leader_crash", "--start", "./no-such-server {config}"], "missing or not executable"),
-        (["leader_crash", "--start", "sh {config}", "--release", "safe"], "only to simulated servers"),
+        (["leader_crash", "--start", "sh {config}", "--release", "safe"], "--start names the server itself"),
         (["leader_crash", "--start", "sh {config}", "--config", "no-such.conf"], "cannot read the configuration"),
         (["leader_crash", "--start", "sh {config}", "--upgrade-to", "sh {config}"], "needs a plan with an `upgrade`"),
         (["leader_crash", "--start", "sh {config}", "--keep", str(ROOT)], "is not empty"),
-        (["leader_crash", "--keep", "new"], "add --start"),
+        (["leader_crash", "--keep", "new"], "add --real or --start"),
         (["raft_group", "--start", "sh {config}"], "creates no stream"),
-        (["leaf_clusters", "--start", "sh {config}"], "only the simulator can run clusters of leaf nodes"),
+        (["leaf_clusters", "--start", "sh {config}"], "needs clusters of leaf nodes"),
         (["leader_crash", "--start", "sh -c 'echo bad flag; exit 7' {config}"], "code 7; its log ends with: bad flag"),
     ],
 )
@@ -217,6 +220,6 @@ def test_config_error_does_not_quote_secrets(tmp_path: Path, text: str, problem:
     path.write_text(f"{text}\n")
 
     with pytest.raises(BadInputError, match=problem) as refused:
-        read_operator_config(path)
+        read_server_config(path)
 
     assert "hunter2" not in str(refused.value)

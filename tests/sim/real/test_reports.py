@@ -1,23 +1,17 @@
-"""The reports and the reproduction scripts of real runs."""
+"""The harms and the bug reports of runs on real servers."""
 
-import ast
-import builtins
-import symtable
-import sys
+import re
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from sim.real.report import Report, build_reports
-from sim.real.script import (
-    generate_reproduction_script,
-)
-from sim.real.search.trials import find_harms_unless_stalled, run_reproduction_script
 
 from refjs.core.types.units import SECOND
 from sim import faults as f
 from sim import load_plan
 from sim.checkers.verdict import CheckResult, Kind, format_violation, verdict_from_findings
+from sim.commands.bug_report import write_bug_report
+from sim.commands.real_output import print_run_result
 from sim.histories.file_change import diff_file_contents
 from sim.histories.history import History, load
 from sim.histories.records import (
@@ -41,15 +35,12 @@ from sim.histories.records import (
 )
 from sim.plans import actions as a
 from sim.plans.plan import Plan
-from sim.real.runner import RealRun, parse_server_launch_options
-from sim.scenarios.harms import HARM_TYPES, Harm, find_harms
+from sim.real.runner import RealRun
+from sim.scenarios.harms import find_harms
 from sim.scenarios.run_checks import check_run
 from sim.scenarios.scenario import Run
-from tests.sim.real.planted_failures import generate_plans
 
 ROOT = Path(__file__).parents[3]
-LOST = Harm("lost", Kind.SAFETY, "A message was lost.", "")
-CHECKED = [Harm(name, Kind.SAFETY, "Harm.", "") for name, each in HARM_TYPES.items() if each.check]
 
 
 @pytest.fixture
@@ -67,17 +58,17 @@ def lossy_run(tmp_path: Path) -> RealRun:
     for server, held in {"n1": range(15, 21), "n2": range(3, 20)}.items():
         history.add(Observed(5 * SECOND, server, "ORDERS", 20, server, tuple((seq, f"v{seq}") for seq in held)))
     history.add(Ended(5 * SECOND, 0, 0))
-    (tmp_path / "n1.conf").write_text(
-        '{"server_name": "n1", "jetstream": {"store_dir": "/x", "sync_interval": "always"}}'
-    )
-    (tmp_path / "n1.log").write_text("[INF] started\n[WRN] bad block 1 \x1b[2J\n[WRN] bad block 2 \x1b[2J\n")
-    run = Run("fuzz", 1, plan, history, check_run(history), 5 * SECOND, 1.0)
+    files = {
+        "n1.conf": b'{"server_name": "n1", "jetstream": {"store_dir": "/x", "sync_interval": "always"}}',
+        "n1.log": b"[INF] started\n[WRN] bad block 1 \x1b[2J\n[WRN] bad block 2 \x1b[2J\n",
+    }
+    run = Run("fuzz", 1, plan, history, check_run(history), 5 * SECOND, 1.0, files)
     return RealRun(run, (), (), {"n1": "2.15.4"}, 0, tmp_path)
 
 
 def test_report_starts_with_one_count_and_names_the_damage(lossy_run: RealRun, tmp_path: Path) -> None:
     """Each step has its own time and direction, and a repeated log line appears once, without control characters."""
-    build_reports(lossy_run)[0].save(tmp_path)
+    write_bug_report(lossy_run.run, tmp_path, ["n1: 2.15.4"], 0)
 
     text = (tmp_path / "report.md").read_text()
     assert text.startswith("# At least one replica lost 15 acknowledged messages.\n")
@@ -85,38 +76,38 @@ def test_report_starts_with_one_count_and_names_the_damage(lossy_run: RealRun, t
     assert "3.000 s    $SYS/_js_/S-R3F-x7Yz/msgs/1.blk (3 bytes): byte 2 XOR 0x04" in text
     assert '{"jetstream": {"sync_interval": "always"}}' in text
     assert [text.count(each) for each in ("n1: 2.15.4", "bad block", "[INF]", "\x1b")] == [1, 1, 0, 0]
-    assert "[('$SYS/_js_/S-R3F-*/msgs/1.blk', 2, 4)]" in (tmp_path / "reproduce.py").read_text()
 
 
 @pytest.mark.parametrize(
     ("example", "is_nats_server", "known"),
-    [("replayed_delete", True, "replayed-delete"), ("replayed_delete", False, None), ("interest_replica", True, None)],
+    [
+        ("replayed_delete", True, "replayed-delete"),
+        ("replayed_delete", False, None),
+        ("late_purge", True, None),
+        ("undone_purge", True, None),
+    ],
 )
 def test_loss_is_known_only_on_nats_server_and_with_the_stored_symptom(
-    lossy_run: RealRun, example: str, known: str | None, *, is_nats_server: bool
+    lossy_run: RealRun, capsys: pytest.CaptureFixture[str], example: str, known: str | None, *, is_nats_server: bool
 ) -> None:
-    """The plan ``interest_replica`` has the same kinds of harm, but with other counts."""
+    """The failures ``late_purge`` and ``undone_purge`` each share only one of the run's two kinds of harm."""
     history = load(ROOT / "notebooks/real_runs/replayed_delete.jsonl")
     plan = load_plan(ROOT / f"examples/real_clusters/findings/{example}.yaml")
     run = replace(lossy_run.run, plan=plan, history=history, result=check_run(history))
 
-    report = build_reports(replace(lossy_run, run=run, is_nats_server=is_nats_server))[0]
+    assert lossy_run.folder is not None
+    write_bug_report(run, lossy_run.folder, [], 0)
+    print_run_result(replace(lossy_run, run=run, is_nats_server=is_nats_server), verbose=False)
 
-    assert "the request `delete message` for ORDERS fails: stream store EOF" in report.body
-    assert (report.known and report.known.id) == known
+    report = (lossy_run.folder / "report.md").read_text()
+    assert "the request `delete message` for ORDERS fails: stream store EOF" in report
+    assert re.findall(r"Known failure of nats-server \((.*?)\)", capsys.readouterr().out) == ([known] if known else [])
 
 
 def test_saved_history_keeps_the_damaged_offsets(lossy_run: RealRun, tmp_path: Path) -> None:
     """The history alone says which bytes a fault changed."""
     lossy_run.run.history.save(tmp_path / "history.jsonl")
     assert list(load(tmp_path / "history.jsonl").of(Marked)) == list(lossy_run.run.history.of(Marked))
-
-
-def test_run_on_an_overloaded_machine_gives_no_finding(lossy_run: RealRun) -> None:
-    """The same history is a failure if the proxy and the clients kept up."""
-    assert list(find_harms_unless_stalled(lossy_run).reports) == ["lost", "diverged"]
-    stalled = find_harms_unless_stalled(replace(lossy_run, lag_ns=2 * SECOND))
-    assert (stalled.reports, stalled.obstacle) == ({}, "the machine was overloaded")
 
 
 @pytest.mark.parametrize(("pulled_at", "harms"), [(1, []), (3, ["redelivered"])])
@@ -236,53 +227,3 @@ def test_replica_that_could_not_be_read_is_not_reported_as_different(digest: str
         records=[Observed(7, "n1", "S", 0, "x", ()), Observed(7, "n2", "S", 0, digest, ()), Ended(7, 0, 0)]
     )
     assert [each.name for each in find_harms(history, check_run(history, ["R11"]))] == harms
-
-
-def list_globals(table: symtable.SymbolTable) -> set[str]:
-    own = {each.get_name() for each in table.get_symbols() if each.is_global() and each.is_referenced()}
-    return own.union(*map(list_globals, table.get_children()))
-
-
-def test_script_of_a_generated_plan_defines_every_name_and_imports_only_the_standard_library() -> None:
-    """Every kind of step and every check can be part of a script."""
-    for plan, harm in zip(generate_plans(2 * len(CHECKED)), CHECKED * 2, strict=True):
-        script = generate_reproduction_script(plan, History(), harm, {})
-        table, body = symtable.symtable(script, "reproduce.py", "exec"), ast.parse(script).body
-        defined = {each.get_name() for each in table.get_symbols() if each.is_assigned() or each.is_imported()}
-        assert {name for name in list_globals(table) - defined if name[0] != "_"} <= vars(builtins).keys()
-        modules = [ast.unparse(each).split()[1] for each in body if isinstance(each, ast.Import | ast.ImportFrom)]
-        assert {name.partition(".")[0] for name in modules} <= sys.stdlib_module_names
-
-
-def test_unsupported_step_is_named_in_the_script_and_the_report(lossy_run: RealRun) -> None:
-    """A script never omits a step silently."""
-    plan = Plan(5, 9, (f.Ring(1, 1),), a.default_workload())
-    report = build_reports(replace(lossy_run, run=replace(lossy_run.run, plan=plan)))[0]
-    assert "    # Omitted at 0.001 s: scripts cannot play this `ring` fault.\n" in report.script
-    assert "It omits some steps" in report.body
-    assert "It omits some steps" not in build_reports(lossy_run)[0].body
-
-
-@pytest.mark.slow
-@pytest.mark.peer
-@pytest.mark.parametrize("lost_disks", [0, 3])
-def test_script_reports_a_loss_only_if_messages_are_gone(
-    nats_server_binary: Path, tmp_path: Path, lost_disks: int
-) -> None:
-    """The script runs in an empty folder, where refjs cannot be imported."""
-    faults = tuple(f.LostDisk(8_000, 500, f"n{number + 1}") for number in range(lost_disks))
-    plan = Plan(9_000, 25_000, faults, (*a.default_workload(count=10), a.Purge(5_000, keep=3)))
-    report = Report(
-        LOST,
-        None,
-        "",
-        generate_reproduction_script(plan, History(), LOST, {"jetstream": {}, "cluster": {"name": "test"}}),
-    )
-    installation = replace(
-        parse_server_launch_options(f"{nats_server_binary} -c {{config}}", "", None), folder=tmp_path
-    )
-
-    trial = run_reproduction_script(installation, plan, report)
-
-    assert trial is not None
-    assert (bool(trial.reports), trial.obstacle) == (bool(lost_disks), "")

@@ -1,20 +1,16 @@
-"""Events in the route traffic of real servers, and the conditions for ending a run early."""
+"""Events in the route traffic of real servers."""
 
 import struct
 from functools import partial
 from pathlib import Path
 
-import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from sim.real.settling import has_converged, has_open_requests
 
 from sim import faults as f
-from sim.deployments.real.monitoring import Jsz
 from sim.deployments.real.route_cues import VISIBLE_CUES, RouteCues
-from sim.histories.history import History
-from sim.histories.records import Action, Mark, Marked, Outcome, Requested
+from sim.histories.records import Mark, Marked
 from sim.plans.actions import AddStream, Publish, Scale
 from sim.plans.plan import Plan
 from sim.real.runner import run_real
@@ -71,40 +67,6 @@ def test_malformed_route_messages_do_not_hide_a_later_event(messages: list[tuple
     """The reader accepts any payload and any trailing bytes."""
     chunks = [encode_message(*each) for each in messages]
     assert read_cues([*chunks, encode_message(b"$NRG.V.g", b""), rest])[len(read_cues(chunks))] is Cue.CAMPAIGNS
-
-
-def make_page(leader: str = "n1", pending: int = 0, replicas: int = 2, retention: str = "limits", **state: int) -> Jsz:
-    consumer = {"name": "c", "num_pending": pending, "cluster": {"leader": "n2"}}
-    stream = {"name": "S", "state": {"last_seq": 5} | state, "cluster": {"leader": leader}}
-    details = [{**stream, "config": {"num_replicas": replicas, "retention": retention}, "consumer_detail": [consumer]}]
-    return msgspec.convert({"meta_cluster": {"leader": "n1"}, "account_details": [{"stream_detail": details}]}, Jsz)
-
-
-@pytest.mark.parametrize(
-    "page",
-    [None, Jsz(), make_page(""), make_page("n2"), make_page(last_seq=4), make_page(pending=1), make_page(replicas=3)],
-)
-def test_cluster_has_not_settled_while_one_server_disagrees(page: Jsz | None) -> None:
-    """A run goes on while a leader, a replica or a delivery is missing."""
-    assert has_converged({"n1": make_page(), "n2": make_page()}, ["S/c"], {})
-    assert not has_converged({"n1": make_page(), "n2": page}, ["S/c"], {})
-
-
-@pytest.mark.parametrize(("retention", "is_settled"), [("limits", True), ("workqueue", False), ("interest", False)])
-def test_run_does_not_end_while_an_acknowledged_message_awaits_removal(retention: str, *, is_settled: bool) -> None:
-    """W3 is a liveness property, so a server has until the plan's deadline to remove the message."""
-    page = make_page(retention=retention, messages=1)
-    assert has_converged({"n1": page, "n2": page}, ["S/c"], {}) == is_settled
-    assert has_converged({"n1": page, "n2": page}, [], {})
-    assert has_converged(dict.fromkeys(("n1", "n2"), make_page(retention=retention)), ["S/c"], {})
-
-
-def test_run_does_not_end_while_a_deletion_is_being_retried() -> None:
-    """A follower that is read just after the confirmation would still list the consumer."""
-    history = History(records=[Requested(0, "admin", 1, Action.DELETE_CONSUMER, "S/c")])
-    assert has_open_requests(history)
-    history.complete("admin", 1, Outcome.OK)
-    assert not has_open_requests(history)
 
 
 @pytest.mark.slow

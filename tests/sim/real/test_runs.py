@@ -6,27 +6,28 @@ import shlex
 import sys
 from contextlib import closing
 from pathlib import Path
+from threading import Event
 
 import pytest
 
 from refjs.cli.main import main
 from refjs.core.types.units import SECOND
+from refjs.support.release_names import NEWEST
 from sim import faults as f
 from sim.checkers.verdict import Kind
 from sim.clients.info_responses import Placement
-from sim.clients.real_time import Live
 from sim.deployments.real.monitoring import Monitor, StreamDetail
 from sim.histories.history import History, load
 from sim.histories.records import Completed, Delivered, Invoked, Mark, Marked, Observed, Placed
 from sim.plans.actions import AddConsumer, AddStream, Publish, Work, default_workload
 from sim.plans.plan import Plan
-from sim.real.processes import RealHost, Supervisor
+from sim.real.fleet import Installation, ProcessFleet
+from sim.real.processes import Supervisor
 from sim.real.runner import run_real
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.whatif import whatif
 from sim.world.releases import Release
 from sim.world.setup import Setup
-from sim.world.world import World
 from tests.sim.real.refjs_command import REFJS, SERVE
 
 ALONE = Setup(servers=1, sync_interval="always")
@@ -62,7 +63,9 @@ def test_the_command_reports_a_real_run(tmp_path: Path, capsys: pytest.CaptureFi
     assert {path.name for path in kept.iterdir()} == {"plan.yaml", "history.jsonl", "n1", "n1.conf", "n1.log"}
     assert [mark.mark for mark in load(kept / "history.jsonl").of(Marked)] == [Mark.KILLED, Mark.STARTED]
     assert main(["sim", "check", str(kept / "history.jsonl"), "--json"]) == code
-    assert json.loads(capsys.readouterr().out)["properties"] == report["properties"]
+    checked = json.loads(capsys.readouterr().out)
+    assert checked["properties"] == report["properties"]
+    assert checked["server"] == report["server"] == f"a server that announces {NEWEST}, in real time"
     assert main(["sim", "replay", str(kept / "history.jsonl")]) == 2
 
 
@@ -167,11 +170,11 @@ def test_a_partition_cuts_a_leaf_node_off_from_its_hub(nats_server_binary: Path)
 
 def test_the_leader_of_a_stream_with_one_replica_is_the_server_that_has_it() -> None:
     """Such a stream has no Raft group on nats-server, although the cluster has other groups."""
-    live = Live(World(0))
-    with closing(live.poller), closing(Supervisor()) as supervisor:
-        monitor = Monitor(live, History(live), is_cluster=True)
-        host = RealHost(supervisor, "n1", Path(), (), lambda _: "")
-        monitor._record_leader_changes(host, {}, is_meta=True)
-        monitor.streams = {"n1": {}, "n2": {"ORDERS": StreamDetail("ORDERS", cluster=Placement(leader="n2"))}}
+    with closing(Supervisor()) as supervisor:
+        fleet = ProcessFleet(supervisor, Installation((), (), Path()), Plan(1, 2), Event())
+        with closing(fleet.relay.poller):
+            monitor = Monitor(fleet, History(fleet.live))
+            monitor._record_leader_changes(fleet.all["n1"], {}, is_meta=True)
+            monitor.streams = {"n1": {}, "n2": {"ORDERS": StreamDetail("ORDERS", cluster=Placement(leader="n2"))}}
 
-        assert monitor.current_leader("ORDERS") == "n2"
+            assert monitor.current_leader("ORDERS") == "n2"
