@@ -29,6 +29,8 @@ STALLS = {
 }
 """For each example, a seed that stalls it and a part of the verdict."""
 KILL = Plan(14_000, 14_100, (Kill(13_000, 500, "n1"),), setup=Setup(stall_after_ms=6_000))
+REAL_KILL = Plan(14_000, 14_100, (Kill(13_000, 500, "n1"),), setup=Setup(stall_after_ms=5_000, real=True))
+"""Its limit is lower, because a sample shows a silence up to 2 s late."""
 START = """
 nc = await nats.connect("nats://n1:4222", reconnect_time_wait=0.1)
 js = nc.jetstream()
@@ -131,10 +133,10 @@ asyncio.run(main())
 """A service that pauses for the given seconds after a timeout."""
 
 
-def run_with_kill(folder: Path, body: str, seconds: int = 8) -> AppRan:
+def run_with_kill(folder: Path, body: str, seconds: int = 8, plan: Plan = KILL) -> AppRan:
     """Run a program whose server restarts. It ends ``seconds`` after ``body``, and a silence of 6 s is a stall."""
     name = application(folder, f"{START}{body}\nawait asyncio.sleep({seconds})")
-    return next(run(load_scenario(name), 0, KILL).history.of(AppRan))
+    return next(run(load_scenario(name), 0, plan).history.of(AppRan))
 
 
 @pytest.mark.parametrize("case", CASES)
@@ -142,6 +144,16 @@ def test_stall_is_reported_only_if_work_is_left_undone(case: str, tmp_path: Path
     """Each program reacts to a restart of its server in another way."""
     body, stall = CASES[case]
     ran = run_with_kill(tmp_path, body)
+    assert ran.outcome == "returned", ran.detail
+    assert stall in ran.stall if stall else not ran.stall
+
+
+@pytest.mark.needs("go")
+@pytest.mark.parametrize("case", [each for each in CASES if each.startswith(("consumer", "connection"))])
+def test_consumer_on_real_servers_stalls_in_the_same_cases(case: str, tmp_path: Path) -> None:
+    """The monitoring samples and the program's own traffic replace the look into the servers."""
+    body, stall = CASES[case]
+    ran = run_with_kill(tmp_path, body, plan=REAL_KILL)
     assert ran.outcome == "returned", ran.detail
     assert stall in ran.stall if stall else not ran.stall
 
