@@ -34,7 +34,6 @@ from sim.search.workers import open_workers
 from sim.world.setup import Setup
 
 _SEEDS: Final = 100
-_NOT_CHECKED_ON_REAL: Final = ("stalls of watchers",)
 _ONLY_WITH_EXEC: Final = ("kill", "timeout", "plan", "level", "port", "fail_fast", "snapshot")
 
 
@@ -144,7 +143,7 @@ def _print_search_without_failure(args: Namespace, verdict: Verdict, setup: Setu
     )
     if args.json:
         optional = {"used_guarantees": used, "remarks": seen.remarks, "ended_early": seen.ended_early}
-        optional |= {"known_bugs": list(seen.known_bugs), "not_checked": _NOT_CHECKED_ON_REAL * setup.real}
+        optional |= {"known_bugs": list(seen.known_bugs), "not_checked": ["stalls of watchers"] if setup.real else []}
         more = {name: value for name, value in optional.items() if value}
         print(json.dumps(verdict.as_json() | {"seeds": seen.passed, "release": release, "server": server} | more))
         return
@@ -152,9 +151,7 @@ def _print_search_without_failure(args: Namespace, verdict: Verdict, setup: Setu
     if seen.ended_early:
         print(f"{seen.ended_early:,} of them ended early with an error, so their later assertions were not checked.")
     bugs = describe_known_bugs(release, seen.known_bugs)
-    limits = [
-        f"Real servers do not show {each}, so those were not checked." for each in _NOT_CHECKED_ON_REAL * setup.real
-    ]
+    limits = ["Stalls of watchers were not checked, because real servers do not show them."] if setup.real else []
     for line in [
         f"The servers ran {server}.",
         *limits,

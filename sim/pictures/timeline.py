@@ -29,6 +29,7 @@ from sim.checkers.verdict import CheckResult
 from sim.histories.history import History
 from sim.histories.records import Began, Outcome
 from sim.pictures.figures import COLORS, FAULT, INK, QUIET, legend, literal, tidy
+from sim.plans.plan import plan_of
 from sim.plans.server_choice import describe_server
 
 FOLLOWER: Final = "#dfe4ea"
@@ -75,7 +76,8 @@ def draw(history: History, judgement: CheckResult | None = None, *, origin: Nano
     for axes in (servers, publishes, messages):
         _shade_fault_periods(axes, evidence)
         tidy(axes)
-    is_simulated = any(began.plan for began in history.of(Began))
+    plan, is_real = plan_of(history), any(began.real for began in history.of(Began))
+    is_simulated = plan is not None and (not is_real or (plan.setup is not None and plan.setup.real))
     messages.set_xlabel("simulated time [s]" if is_simulated else "time [s]", color=QUIET)
     if origin:
         ticks = AutoLocator().tick_values(0, (evidence.ended_at - origin) / SECOND)
