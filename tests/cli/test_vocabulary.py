@@ -29,6 +29,7 @@ OTHER_CONCEPTS: Final = {
     ("ctl reset", "--start"),
     ("explain", "--monitor"),  # further URLs of the same server
     ("explain", "--system"),
+    ("sim explore", "--upgrade-to"),  # a second release beside --release
 }
 SEARCHES: Final = {"conform hunt", "conform trace", "conform client", "sim explore", "sim campaign", "sim app"}
 

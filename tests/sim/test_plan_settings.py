@@ -114,6 +114,16 @@ def test_application_setting_is_rejected_in_another_scenario(field: str) -> None
         run(SCENARIOS["leader_crash"], 1, Plan(1, 2, setup=Setup(**{field: APPLICATION_ONLY[field]})))
 
 
+REAL_ONLY: Final[dict[str, object]] = {"checkout": "nats-server", "config": {"max_payload": 1}, "supercluster": True}
+
+
+@pytest.mark.parametrize("field", REAL_ONLY)
+def test_setting_of_real_servers_is_rejected_without_them(field: str) -> None:
+    """Such a setting is never ignored silently."""
+    with pytest.raises(BadPlanError, match=field):
+        run(SCENARIOS["leader_crash"], 1, Plan(1, 2, setup=Setup(**{field: REAL_ONLY[field]})))
+
+
 def test_shape_beside_sites_is_reported() -> None:
     """The sites replace the shape."""
     setup = Setup(shape=Shape.REGIONS, sites=(Site("a", ("n1", "n2", "n3")),))
@@ -122,13 +132,13 @@ def test_shape_beside_sites_is_reported() -> None:
 
 
 def test_every_setup_field_is_covered() -> None:
-    """A new field must be added to ``CHANGES`` or ``APPLICATION_ONLY``. ``profile`` only sets ``release``.
+    """A new field must be added to ``CHANGES``, ``APPLICATION_ONLY`` or ``REAL_ONLY``.
 
-    The fields about sites depend on each other, and ``test_sites.py`` shows the effect of each.
+    The fields about sites depend on each other, and ``test_sites.py`` shows the effect of each. ``profile`` only sets
+    ``release``, and ``nats_server`` has the tests of ``real``.
     """
-    assert {"servers", "profile", "sites", "links", "leaf_nodes", *CHANGES, *APPLICATION_ONLY} == set(
-        Setup.__struct_fields__
-    )
+    elsewhere = {"servers", "profile", "sites", "links", "leaf_nodes", "real"}
+    assert {*elsewhere, *CHANGES, *APPLICATION_ONLY, *REAL_ONLY} == set(Setup.__struct_fields__)
 
 
 @pytest.mark.slow

@@ -202,7 +202,7 @@ def test_generated_faults_kill_the_program_only_if_allowed(*, may_kill: bool) ->
         (["--exec", "true", "--without", "luck"], "there is no guarantee 'luck'"),
         (["--exec", "true", "--port", "4222", "--jobs", "2"], "only one run at a time can use --port"),
         (["app.py", "--level", "mild"], "--level applies only with --exec"),
-        (["app.py", "--config", "nats.conf"], "--config applies only with --exec"),
+        (["app.py", "--config", "nats.conf"], "--config applies only with --real, --checkout or --exec"),
         (["--exec", "true", "--config", __file__], "config is not valid"),
         (["--exec", "true", "--config", "missing.conf"], "missing.conf: No such file"),
         (["--exec", "true", "--snapshot", __file__], "the file is not a refjs snapshot"),

@@ -78,7 +78,7 @@ def test_program_with_module_level_objects_starts_afresh_in_each_run(
     )
     assert command(capsys, str(tmp_path / "app.py"), "--seeds", "2") == (
         0,
-        {"verdict": "ok", "seeds": 2, "release": "2.15.4"},
+        {"verdict": "ok", "seeds": 2, "release": "2.15.4", "server": "an imitation of nats-server 2.15.4"},
     )
 
 

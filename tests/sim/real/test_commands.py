@@ -181,7 +181,6 @@ def test_pytest_marker_chooses_real_servers_and_their_configuration(
     ("words", "said"),
     [
         (["app", "--exec", "true", "--real"], "apply only to a Python application"),
-        (["app", "a.py", "--config", "nats.conf"], "--config applies only with --real, --checkout or --exec"),
         (["app", "a.py", "--real", "--without", "fresh-reads"], "--without applies only to refjs"),
         (["app", "a.py", "--real", "--release", "refjs"], "--real runs nats-server"),
         (["campaign", "raft_group", "--real"], "creates no stream"),
