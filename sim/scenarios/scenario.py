@@ -20,8 +20,6 @@ from sim.checkers.catalogue import PROPERTY_IDS
 from sim.checkers.verdict import CheckResult
 from sim.deployments.deployment import Served
 from sim.deployments.profiles import ServerProfiles, build_profile
-from sim.deployments.real.cluster import RealCluster
-from sim.deployments.real.simulated_fleet import SimulatedFleet, build_programs
 from sim.deployments.standalone_server import StandaloneServer
 from sim.faults import Reconfigure, Upgrade
 from sim.histories.history import History
@@ -33,7 +31,6 @@ from sim.plans.plan import BadPlanError, Plan, check, with_trace_files
 from sim.plans.server_choice import ServerChoice, describe_planned_server, describe_server
 from sim.scenarios.crashes import record_from_exception
 from sim.scenarios.harms import HARMFUL, keep_harmful_violations
-from sim.scenarios.playable import adapt_plan_to_simulated_time, check_playable
 from sim.scenarios.run_checks import CustomChecker, check_run
 from sim.scenarios.survivable_faults import assess_survivability
 from sim.scenarios.watchdog import raise_if_stalled
@@ -41,6 +38,9 @@ from sim.world.capture import Capture
 from sim.world.network import Network
 from sim.world.setup import Setup
 from sim.world.world import StuckError, World
+lazy from sim.deployments.real.cluster import RealCluster
+lazy from sim.deployments.real.simulated_fleet import SimulatedFleet, build_programs
+lazy from sim.scenarios.playable import adapt_plan_to_simulated_time, check_playable
 
 DRAIN_NS: Final[Nanos] = 5 * SECOND
 """How long before the end of a run the clients stop, so that in-flight messages can arrive."""
