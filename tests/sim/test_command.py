@@ -77,7 +77,7 @@ def test_the_verdict_comes_first_and_the_table_needs_verbose(quick: Path, capsys
     assert main(words) == 0
     short = capsys.readouterr().out.splitlines()
     assert (short[0].startswith("passed: "), len(short)) == (True, 4)
-    assert short[2].startswith("3 servers, 2 faults, ")
+    assert short[2].startswith("3 servers (refjs), 2 faults, ")
 
     assert main([*words, "--verbose"]) == 0
     full = capsys.readouterr().out

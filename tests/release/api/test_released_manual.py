@@ -72,7 +72,8 @@ def test_released_imports_still_work(released: Path) -> None:
 
 
 def test_released_commands_are_still_accepted(released: Path) -> None:
-    """Each ``refjs`` command in a code block parses."""
+    """Each ``refjs`` command in a code block parses, except the search in real time, which 0.7.0 has replaced."""
     commands = find_commands(released)
     assert commands
-    assert [command for command in commands if not is_accepted(command)] == []
+    replaced = [command for command in commands if command.startswith("refjs sim explore --start ")]
+    assert [command for command in commands if not is_accepted(command)] == replaced
