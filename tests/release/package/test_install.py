@@ -263,6 +263,13 @@ def test_wheel_has_only_the_top_level_packages_refjs_and_sim(wheel: Path) -> Non
     assert names == {"refjs", "sim", f"refjs-{PROJECT['version']}.dist-info"}
 
 
+def test_wheel_has_the_go_files_that_a_build_of_nats_server_needs(wheel: Path) -> None:
+    """They are data files, which setuptools leaves out unless a pattern names them."""
+    with zipfile.ZipFile(wheel) as archive:
+        shipped = {name for name in archive.namelist() if name.startswith("sim/nats_server/go/")}
+    assert shipped == {path.relative_to(ROOT).as_posix() for path in ROOT.glob("sim/nats_server/go/*.go")} != set()
+
+
 def test_stale_build_files_are_not_in_the_wheel(repository: Path, tmp_path: Path) -> None:
     """A module that was removed from the tree is not in the wheel, even if ``build/lib`` still has it."""
     left = repository / "build" / "lib" / "sim" / "moved.py"
