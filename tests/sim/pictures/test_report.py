@@ -168,7 +168,9 @@ def test_page_supports_links_zoom_and_hover_in_a_browser(tmp_path: Path) -> None
         assert reader.ask("document.getElementById('question').textContent") == "Is it <safe> & sound?"
         assert reader.ask("document.querySelector('.badge').textContent") == "failed"
         assert reader.ask("document.querySelector('#verdicts p').textContent") == "failed one of many is broken:"
-        assert str(reader.ask("document.getElementById('facts').textContent")).startswith("3 servers, 2 clients, ")
+        assert str(reader.ask("document.getElementById('facts').textContent")).startswith(
+            "3 servers (refjs), 2 clients, "
+        )
         assert view(reader) == (0.0, 40.0)
 
         reader.ask("[...document.querySelectorAll('#verdicts li a')].find(a => a.textContent == 'p1-3').click()")
