@@ -82,6 +82,10 @@ class FinalState:
             self._loop.run_until(self._loop.now + _SETTLE_NS)
             with self._fleet.block_all_routes():
                 held, copies = self._read_replicas()
+        if silent := _list_unread_streams(copies):  # Without a quorum, a replica of refjs answers no direct get.
+            self.notes += [f"{name} was read with open routes, so a peer may have answered" for name in sorted(silent)]
+            more = self._read_replicas()[1]
+            copies |= {key: copy for key, copy in more.items() if key[1] in silent and key in copies}
         placed = [Placed(self._at, name, self._stream_replica_servers(name)) for name in self._infos]
         return [*self._build_content_records(held, copies), *self._build_consumer_position_records(held), *placed]
 
@@ -162,7 +166,7 @@ class FinalState:
         """
         unread = [key for key, copy in copies.items() if copy is None]
         self.notes += [f"{server} did not answer direct gets for its replica of {stream}" for server, stream in unread]
-        if {stream for _, stream in unread} - {stream for (_, stream), copy in copies.items() if copy}:
+        if _list_unread_streams(copies):
             return []
         records: list[Record] = [copy for copy in copies.values() if copy]
         records += [Observed(self._at, server, stream, 0, "", ()) for server, stream in unread]
@@ -199,6 +203,10 @@ class FinalState:
             for name, stream in streams.items()
             for consumer in stream.consumer_detail
         ]
+
+
+def _list_unread_streams(copies: dict[tuple[str, str], Observed | None]) -> set[str]:
+    return {stream for _, stream in copies} - {stream for (_, stream), copy in copies.items() if copy}
 
 
 def _sequence_range(state: StreamState) -> range:

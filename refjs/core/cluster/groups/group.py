@@ -104,10 +104,8 @@ class Group:
         """The index and the term of the last entry that this server logged in store format 5 or earlier."""
         self.dropped = False
         """Whether the group's stream was deleted, so that pending work for the group must be ignored."""
-        self.led_since: Nanos = 0
-        """The time at which this server became leader, or 0 if it is not the leader."""
-        self.led_until: Nanos = 0
-        """The time at which this server last lost leadership, or 0 if it has never been the leader."""
+        self.led_since, self.led_until = 0, 0
+        """When this server became leader, or 0 if it is not; and when it last lost leadership, or 0 if it never has."""
         self.lacks_quorum = False
         """Whether the quorum has been lost for long enough to report it to clients (``recovery.lost_quorums``)."""
         self.lacks_space = False
