@@ -30,7 +30,8 @@ class Configuration:
         self._limits: dict[str, AccountSettings] = {}
         self._keys: dict[str, int] = {}
         self._accounts = _get_block(self._given, "accounts")
-        self.account = _choose_account(self._accounts, self._given.get("no_auth_user"))
+        system_account = self._given.get("system_account", SYSTEM)
+        self.account = _choose_account(self._accounts, self._given.get("no_auth_user"), system_account)
         """The account that has the plan's streams."""
         if self.account == GLOBAL and any(isinstance(fault, Quota) for fault in plan.faults):
             self.account, self._accounts = _LIMITED_ACCOUNT, self._accounts | {_LIMITED_ACCOUNT: {"jetstream": True}}
@@ -110,12 +111,21 @@ def _build_account_limits(limits: AccountSettings) -> object:
     return limits.has_jetstream and {name: value or -1 for name, value in (sizes | counts).items()}
 
 
-def _choose_account(accounts: Config, default_user: object) -> str:
+def has_jetstream_account(config: Config) -> bool:
+    """Return whether a configuration defines an account with JetStream."""
+    return bool(_list_jetstream_accounts(_get_block(config, "accounts")))
+
+
+def _list_jetstream_accounts(accounts: Config) -> list[str]:
+    switches = {name: str(_get_block(accounts, name).get("jetstream", "disabled")).lower() for name in accounts}
+    return [name for name, switch in switches.items() if switch not in ("disabled", "disable", "false")]
+
+
+def _choose_account(accounts: Config, default_user: object, system_account: object) -> str:
     """Return the account with JetStream that has the ``no_auth_user``, or else the first one with JetStream."""
     blocks = {name: _get_block(accounts, name) for name in accounts}
-    switches = {name: str(block.get("jetstream", "disabled")).lower() for name, block in blocks.items()}
-    enabled = [name for name, switch in switches.items() if switch not in ("disabled", "disable", "false")]
-    if len(accounts) > 1 and not enabled:
+    enabled = _list_jetstream_accounts(accounts)
+    if accounts.keys() - {str(system_account)} and not enabled:
         raise BadPlanError("no account of the configuration has JetStream; add `jetstream: enabled` to one")
     for name in enabled:
         users = blocks[name].get("users")
