@@ -59,6 +59,10 @@ class Disk:
         if is_new:
             self._strays.pop(inode, None)
 
+    def write_back(self) -> None:
+        """Make all changes durable, as the operating system eventually does without an fsync."""
+        self._unsynced = {}
+
     def misdirect_appends(self, count: int) -> None:
         """Send the next ``count`` appends to wrong locations. The damage becomes visible after a power failure."""
         self._strays_left = count

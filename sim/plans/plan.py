@@ -96,6 +96,7 @@ _SELDOM: Final = (
     "checkout",
     "config",
     "supercluster",
+    "written_back_ms",
 )
 """The setup fields that are written to a plan only if they are set."""
 

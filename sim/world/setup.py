@@ -103,6 +103,8 @@ class Setup(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The settings of real servers, as in ``nats.conf`` (``sim.plans.server_config``)."""
     supercluster: bool = False
     """Whether the real servers of each region form a cluster of their own, with gateways to the others."""
+    written_back_ms: Millis = 0
+    """When the operating systems of real servers write back every file, or 0 if only an fsync makes a write durable."""
     profile: str | None = None
     """The name of ``release`` in stored plans. Its value moves there."""
 

@@ -78,7 +78,10 @@ class SimulatedFleet(Fleet[ServerHost]):
         return logs | {f"{name}.conf": host.config.encode() for name, host in self.all.items()}
 
     def end_run(self) -> list[str]:
-        hung = [self.all[name] for name, page in fetch_jsz_pages(self).items() if page is None]
+        if None in (pages := fetch_jsz_pages(self)).values():  # A server that has just started is not listening yet.
+            self._world.run_until(self._world.now + SECOND)
+            pages = fetch_jsz_pages(self)
+        hung = [self.all[name] for name, page in pages.items() if page is None]
         hung = [host for host in hung if host.life is ProcessState.RUNNING]  # Some may have exited meanwhile.
         for host in hung:
             host.log_stacks()
@@ -95,6 +98,8 @@ class SimulatedFleet(Fleet[ServerHost]):
         host.sockets.dial, host.sockets.on_read = partial(self._dial_server, host), partial(self._report_read, host)
         host.sockets.on_sent = None if self._taps is None else partial(self._tap_route, name)
         self._addresses[address] = host
+        if (written_back := self.setup.written_back_ms * MILLISECOND) > self._world.now:
+            self._world.at(written_back, host.disk.write_back)
         return host
 
     def reinstall(self, server: str, release: str) -> None:

@@ -14,12 +14,14 @@ from refjs.core.types.units import SECOND
 from refjs.support.release_names import NEWEST
 from sim import faults as f
 from sim.checkers.verdict import Kind
-from sim.histories.records import Completed, Invoked, Mark, Marked
+from sim.histories.records import Completed, Failed, Invoked, Mark, Marked
 from sim.plans.actions import AddStream, Publish
+from sim.plans.plan import Plan
 from sim.plans.server_choice import ServerChoice
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import Run, run
 from sim.search.exploration.real_plans import generate_real_plans
+from sim.world.setup import Setup
 from tests.sim.nats_server.plans import MESSAGES, count_acks, count_stored, list_violations, play, read_log
 
 pytestmark = pytest.mark.needs("go")
@@ -76,6 +78,16 @@ def test_power_failure_loses_acknowledged_messages_only_before_their_fsync(
     assert list_violations(play(*(f.Kill(8_000, 1_000, each) for each in ALL), sync_interval=sync_interval)) == {}
 
 
+@pytest.mark.parametrize(("written_back_ms", "is_lost"), [(6_000, True), (7_990, False)])
+def test_power_failure_keeps_the_writes_before_a_write_back(written_back_ms: int, *, is_lost: bool) -> None:
+    """The stream's own files survive in both cases, although the server has never fsynced them."""
+    clients = AddStream(0, replicas=1), Publish(3_000, "p1", 12, 400)
+    played = play(f.PowerFailure(8_000, 1_000), clients=clients, servers=1, written_back_ms=written_back_ms)
+    kept = sum(each.seq > 0 and each.at / SECOND < written_back_ms / 1_000 for each in played.history.of(Completed))
+    assert ("P3" in list_violations(played), count_stored(played)) == (is_lost, {"n1": kept})
+    assert kept
+
+
 def test_power_failure_in_a_write_waits_for_that_write() -> None:
     """A server that stores a message every 400 ms needs some time for 20 writes."""
     (failed,) = _list_marks(play(f.PowerFailure(6_000, 10_000, ("n2",), writes=20)), Mark.POWER_FAILED)
@@ -127,6 +139,13 @@ def test_administrator_leaves_a_server_that_has_lost_power_for_good() -> None:
     for server in ALL:
         played = play(f.Replace(2_000, 1_000, server), clients=(AddStream(2_500),))
         assert "clients" not in list_violations(played)
+
+
+def test_server_that_starts_as_the_run_ends_does_not_hang() -> None:
+    """It needs some milliseconds before it listens."""
+    clients, setup = (AddStream(0, replicas=1),), Setup(1, real=True)
+    played = run(SCENARIOS["fuzz"], 1, Plan(9_999, 10_000, (f.Kill(5_000, 60_000),), clients, setup))
+    assert not any(played.history.of(Failed))
 
 
 def test_standalone_server_keeps_its_messages_across_a_kill() -> None:
