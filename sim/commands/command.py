@@ -206,7 +206,8 @@ def _add_whatif_command(commands: SubParsers) -> None:
         cluster.add_argument(f"--{kind}-latency", type=make_count_parser(500), default=default, metavar="MS", help=far)
     length = "the length of an outage (default: 20; at most 600)"
     cluster.add_argument("--down", type=make_count_parser(600), metavar="SECONDS", help=length)
-    _add_release_option(cluster, f"the server to model (default: {NEWEST})")
+    _add_release_option(cluster, f"the server to run (default: {NEWEST}); Go builds a release of nats-server once")
+    cluster.add_argument("--checkout", type=Path, metavar="FOLDER", help="run the nats-server source in this folder")
     add = parser.add_argument_group("the workload").add_argument
     rate = "messages per second (default: 3; at most 100); the running time grows with the rate"
     add("--rate", type=make_count_parser(100), metavar="N", help=rate)
@@ -216,7 +217,7 @@ def _add_whatif_command(commands: SubParsers) -> None:
     runs = parser.add_argument_group("runs and output")
     count = "the runs behind each figure (default: 8); more seeds can find a worse case"
     vocabulary.add_seeds_option(runs, count, most=1_000, default=8)
-    vocabulary.add_seed_option(runs, "the first seed; seed 0 has the worst timing for an fsync", default=0)
+    vocabulary.add_seed_option(runs, "the first seed; seed 0 cuts the power long after an fsync", default=0)
     runs.add_argument("--jobs", type=make_count_parser(JOBS_MAX), metavar="N", help=_JOBS)
     worst = "save the plan of each failure's worst run, which has the largest loss or else the longest stall"
     runs.add_argument("--plans", type=Path, metavar="FOLDER", help=worst)

@@ -1,5 +1,6 @@
 """The failures that ``refjs sim whatif`` asks about, and the plan that simulates each of them."""
 
+import json
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
@@ -12,8 +13,9 @@ from refjs.core.types.units import MILLISECOND
 from refjs.support.release_names import REFJS
 from sim.faults import Fault, Kill, LameDuck, LostDisk, Partition, Pause, PowerFailure
 from sim.plans.actions import Action, AddConsumer, AddStream, Crash, Publish, Work
+from sim.plans.fsync_times import find_next_fsync_of_refjs, spread_over_interval
 from sim.plans.plan import Plan
-from sim.whatif.settings import Consumer, Layout, Load, Settings
+from sim.whatif.settings import Consumer, Layout, Load, Server, Settings
 from sim.whatif.site_setup import HOLDER_TAG, draw_holders, list_failing_places, place_servers
 from sim.world.setup import Setup
 
@@ -25,6 +27,8 @@ _PUBLISHERS: Final = 3
 _WORKERS_MAX: Final = 20
 _BUSY_MS: Final = 800
 """The milliseconds per second that a worker may be busy before another worker is added."""
+_QUORUM_CHECK_MS: Final = 10_000
+"""A leader checks at this interval whether it still has a majority, so the seeds spread a failure over that time."""
 _BEFORE_MS: Final = 3_000
 _AFTER_MS: Final = 3_000
 """How long the publishers continue after the failure has ended, in addition to the time for which they stalled."""
@@ -55,8 +59,6 @@ class Failure:
     cuts_power: bool = False
     site: str = ""
     """The zone or region that fails."""
-    is_compared: bool = False
-    """Whether docs/study-failures/what-if.md compares this failure with runs of a real nats-server."""
 
     def applies_to(self, settings: Settings) -> bool:
         """Return whether the failure can happen to a stream with these settings."""
@@ -86,9 +88,7 @@ _SITE: Final = (
 FAILURES: Final = {
     failure.name: failure
     for failure in (
-        Failure(
-            "kill", "the leader's process is killed", lambda at, down, _: (Kill(at, down),), _ELECTION, is_compared=True
-        ),
+        Failure("kill", "the leader's process is killed", lambda at, down, _: (Kill(at, down),), _ELECTION),
         Failure(
             "machine_loss",
             "the leader's machine vanishes for good, without a TCP reset",
@@ -100,7 +100,6 @@ FAILURES: Final = {
             "the leader's process is paused",
             lambda at, down, _: (Pause(at, down),),
             _ELECTION,
-            is_compared=True,
         ),
         Failure(
             "partition",
@@ -109,7 +108,6 @@ FAILURES: Final = {
             "An election starts after 4 to 9 s. A client that retries on the old leader gets errors instead of "
             "timeouts, and stalls until the partition heals unless it changes servers.",
             servers_min=2,
-            is_compared=True,
         ),
         Failure(
             "two_servers",
@@ -118,7 +116,6 @@ FAILURES: Final = {
             _ELECTION,
             replicas_needed=5,
             replicas_min=3,
-            is_compared=True,
         ),
         Failure(
             "kill_all",
@@ -127,7 +124,6 @@ FAILURES: Final = {
             _OUTAGE,
             replicas_needed=0,
             servers_min=2,
-            is_compared=True,
         ),
         Failure(
             "power_one",
@@ -158,14 +154,12 @@ FAILURES: Final = {
             "the leader fails and returns with an empty disk",
             lambda at, down, _: (LostDisk(at, down),),
             _ELECTION,
-            is_compared=True,
         ),
         Failure(
             "rolling_restart",
             "the servers restart one by one through lame duck mode, each down for 3 s",
             _build_rolling_restart_faults,
             _HANDOVER,
-            is_compared=True,
         ),
         Failure(
             "worker_crash",
@@ -173,7 +167,6 @@ FAILURES: Final = {
             lambda _at, _down, _: (),
             "Publishers do not wait for consumers.",
             replicas_needed=0,
-            is_compared=True,
         ),
     )
 }
@@ -200,25 +193,24 @@ def _build_site_failures(site: str, words: str) -> tuple[Failure, Failure]:
 
 
 def build_failure_plan(
-    failure: Failure, settings: Settings, load: Load, release: str, seed: int, *, start_ms: int = START_MS
+    failure: Failure, settings: Settings, load: Load, server: Server, seed: int, *, start_ms: int = START_MS
 ) -> Plan:
     """Return the plan in which ``failure`` strikes once, no earlier than ``start_ms``."""
     rng = Rng(seed)
     interval = f"{settings.sync_interval // MILLISECOND}ms" if settings.sync_interval else "always"
-    is_refjs_cluster = release == REFJS and settings.servers > 1
-    setup = Setup(
-        settings.servers,
-        routes_end=is_refjs_cluster,
-        release=release,
-        sync_interval="" if is_refjs_cluster else interval,
-    )
+    setup = Setup(settings.servers, release=server.release, sync_interval=interval)
+    if server.release != REFJS:
+        config = json.loads(settings.server_config)
+        setup = replace(setup, real=True, checkout=server.checkout, config=config, written_back_ms=start_ms)
+    elif settings.servers > 1:  # Its Raft logs have no lazy fsync.
+        setup = replace(setup, routes_end=True, sync_interval="")
     if failure.site and not settings.layout.holders:
         settings = replace(settings, layout=draw_holders(settings.layout, settings.num_replicas, failure.site, seed))
     setup = place_servers(setup, settings.layout)
-    at = start_ms + rng.below(1_000)
+    at = start_ms + rng.below(_QUORUM_CHECK_MS)
     begin = at - _BEFORE_MS
-    if failure.cuts_power and settings.sync_interval and not is_refjs_cluster:
-        synced, at = _choose_fsync_window(settings.sync_interval // MILLISECOND, start_ms, seed)
+    if failure.cuts_power and setup.sync_interval_ns:
+        synced, at = _choose_fsync_window(settings.sync_interval // MILLISECOND, start_ms, seed, is_real=setup.real)
         hits_every_copy = settings.num_replicas == 1 or not failure.replicas_needed
         begin = (synced if hits_every_copy else at) - _BEFORE_MS
     faults = failure.faults(at, load.down_ms, setup.server_names)
@@ -232,14 +224,19 @@ def build_failure_plan(
     return Plan(over + 1 if len(ends) == len(faults) else end - 1, end, faults, clients, setup, "whatif", seed)
 
 
-def _choose_fsync_window(interval_ms: int, start_ms: int, seed: int) -> tuple[int, int]:
-    """Return the time of a periodic fsync and a time before the next one.
+def _choose_fsync_window(interval_ms: int, start_ms: int, seed: int, *, is_real: bool) -> tuple[int, int]:
+    """Return the earliest time that the last fsync before the failure can have, and the time of the failure.
 
-    Successive seeds divide the interval evenly, starting with its end, so that even one seed finds the largest loss.
+    Successive seeds divide the interval evenly. Seed 0 comes just before the earliest time of the next fsync, which on
+    nats-server is one and a half intervals after the start.
     """
-    synced = -(-start_ms // interval_ms) * interval_ms
-    early = int(f"{seed % 256:08b}"[::-1], 2)
-    return synced, synced + (interval_ms - 1) * (256 - early) // 256
+    share = spread_over_interval(interval_ms, seed)
+    if not is_real:
+        synced = find_next_fsync_of_refjs(start_ms, interval_ms)
+        return synced, synced + interval_ms - 1 - share
+    earliest = start_ms + _BEFORE_MS + interval_ms
+    at = earliest + (interval_ms // 2 - share - earliest) % interval_ms
+    return at - interval_ms, at
 
 
 def _build_workload(settings: Settings, load: Load, rng: Rng, begin_ms: int, end_ms: int) -> tuple[Action, ...]:

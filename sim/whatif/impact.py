@@ -35,6 +35,11 @@ class Impact(msgspec.Struct, frozen=True, omit_defaults=True):
     consumer_stall_seconds: float | None = 0.0
     """The longest time that a consumer's workers waited for a new message, or None if they never got one again."""
 
+    @property
+    def is_content_known(self) -> bool:
+        """Whether a replica could be read at the end. Otherwise the loss is unknown, and ``lost`` is None."""
+        return self.stored_twice is not None
+
 
 def measure_failure_impact(history: History, clients: Sequence[Action] = ()) -> Impact:
     """Return the losses, stalls and duplicates in a history. ``clients`` gives the workers' processing times."""

@@ -128,7 +128,7 @@ def _parse_stream_info(info: _Info, path: str) -> StreamFile:
         warnings.append("`retention` is simulated as `limits`, so a loss also counts messages that were consumed.")
     if config.persist_mode == "async":
         warnings.append(
-            "`persist_mode: async` is not modelled. With it, nats-server can lose acknowledged messages even if only "
+            "`persist_mode: async` is not simulated. With it, nats-server can lose acknowledged messages even if only "
             "its process is killed."
         )
     if info.config.get("mirror") or info.config.get("sources"):

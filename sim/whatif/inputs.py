@@ -1,5 +1,6 @@
 """Combines the user's files into the settings of each stream, and records what was read, assumed and ignored."""
 
+import json
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
@@ -9,12 +10,12 @@ from msgspec.structs import replace
 from refjs.core.types.units import MILLISECOND, MINUTE, Nanos
 from refjs.support.input_files import FileTooLargeError, read_text_file
 from refjs.support.known_bugs import list_known_bugs
-from refjs.support.release_names import NEWEST, describe_release
+from refjs.support.release_names import NEWEST, REFJS, describe_release
 from refjs.support.terminal import escape_control_chars
 from refjs.support.wording import format_count
 from sim.whatif.failures import consumer_config
 from sim.whatif.info_json import ConsumerFile, StreamFile, parse_stream_or_consumer_info
-from sim.whatif.nats_conf import ServerFile, parse_server_settings
+from sim.whatif.nats_conf import ServerFile, list_setting_names, parse_server_settings
 from sim.whatif.settings import (
     CONSUMERS_MAX,
     SERVERS_MAX,
@@ -64,9 +65,11 @@ def read_stream_settings(
     chosen: list[StreamFile | None] = [*streams] or [None]
     for stream in chosen:
         own = [file for file in consumers if stream and file.stream == stream.settings.stream]
-        settings, notes = _combine_settings(configs, stream, own, servers, sites)
+        settings, notes = _combine_settings(configs, stream, own, servers, sites, release)
         bugs = list_known_bugs(release, [(stream.config if stream else settings, [file.config for file in own])])
-        notes.warnings += [f"The model may not show this bug of {describe_release(release)}: {bug}" for bug in bugs]
+        notes.warnings += [
+            f"The simulated failures may not trigger this bug of {describe_release(release)}: {bug}" for bug in bugs
+        ]
         found.append((settings, notes))
     return found
 
@@ -89,6 +92,7 @@ def _combine_settings(
     consumers: list[ConsumerFile],
     servers: int | None,
     sites: SiteOptions,
+    release: str,
 ) -> tuple[Settings, Provenance]:
     notes = Provenance()
     size, why = (servers, "--servers") if servers else _infer_cluster_size(configs, stream)
@@ -104,6 +108,7 @@ def _combine_settings(
     size = min(size, SERVERS_MAX)
     notes.used.append(Used("servers", str(size), why))
     settings = replace(settings, servers=size, sync_interval=_choose_and_record_sync_interval(configs, notes))
+    settings = replace(settings, server_config=_choose_and_record_server_config(configs, release, notes))
     settings = replace(settings, layout=choose_layout(configs, size, stream.holders if stream else (), sites, notes))
     origin = stream.path if stream else NO_STREAM_INFO
     window = format_short_duration(settings.duplicate_window)
@@ -158,6 +163,23 @@ def _choose_and_record_sync_interval(configs: list[ServerFile], notes: Provenanc
     return simulated
 
 
+def _choose_and_record_server_config(configs: list[ServerFile], release: str, notes: Provenance) -> str:
+    """Return the settings of the first file, which all servers get. The report shows only their names."""
+    if not configs or not any(each.config for each in configs):
+        return "{}"
+    if release == REFJS:
+        notes.warnings.append("refjs is simulated without the limits, timeouts and accounts of the servers' files.")
+        return "{}"
+    first = configs[0]
+    if any(each.config != first.config for each in configs):
+        notes.warnings.append(
+            f"The servers differ in their limits, timeouts or accounts. All get those of {first.path}."
+        )
+    if first.config:
+        notes.used.append(Used("the settings", ", ".join(list_setting_names(first.config)), first.path))
+    return json.dumps(first.config)
+
+
 def _validate_and_record_consumer(file: ConsumerFile, settings: Settings, notes: Provenance) -> Consumer:
     consumer = file.consumer
     bench = Workbench()
@@ -170,7 +192,7 @@ def _validate_and_record_consumer(file: ConsumerFile, settings: Settings, notes:
     if file.in_memory or 0 < file.replicas < settings.num_replicas:
         notes.warnings.append(
             f"The consumer {consumer.name} has fewer replicas than its stream or is stored in memory, which is not "
-            "modelled. On nats-server, a failure of its server can stop it or reset its position."
+            "simulated. On nats-server, a failure of its server can stop it or reset its position."
         )
     ack_wait, *backoff = (min(max(wait, _ACK_WAIT_MIN), WAIT_MAX) for wait in (consumer.ack_wait, *consumer.backoff))
     if ack_wait != consumer.ack_wait:

@@ -1,11 +1,10 @@
-"""Reads the few server settings that affect a failure from a ``nats.conf`` file, and reveals no other value.
+"""Reads the settings that the simulated servers get from a ``nats.conf`` file, and reveals no other value.
 
 The file is only parsed, not validated, so it may refer to certificates and environment variables that exist only on
 the server's machine.
 """
 
 import os
-import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final, final
@@ -14,13 +13,17 @@ from refjs.configuration.parser import parse_text
 from refjs.configuration.values import ConfigError, Content, Value
 from refjs.core.types.time_text import parse_duration
 from refjs.core.types.units import SECOND, Nanos
-from sim.plans.server_config import redact_parser_error
+from sim.deployments.real.configuration import has_jetstream_account
+from sim.plans.server_config import Config, convert_to_plain_data, redact_parser_error, select_settings
 from sim.whatif.settings import BadSettingsError
 
 _UNSET: Final = "<unset variable>"
 _SYNC: Final = ("sync_interval", "sync")
 _TYPICAL: Final = frozenset({"jetstream", "cluster", "listen", "port", "server_name", "accounts", "authorization"})
-_SETTING: Final = re.compile("[a-z_]{2,32}")
+_READ: Final = frozenset({"server_tags", "jetstream.enabled", "jetstream.unique_tag", "cluster.routes"})
+"""The settings that shape the simulated cluster, although the servers do not get them as they are."""
+_OF_ACCOUNTS: Final = ("accounts", "system_account", "no_auth_user")
+_BLOCKS: Final = ("jetstream", "cluster", "leafnodes", "gateway")
 
 
 @final
@@ -34,6 +37,8 @@ class ServerFile:
     routes: int | None
     """The number of distinct routes, or None if the file has no ``cluster`` block."""
     ignored: tuple[str, ...]
+    config: Config
+    """The settings that nats-server gets, without ``sync_interval``."""
     name: str = ""
     tags: tuple[str, ...] = ()
     """The tags, in lower case like ``unique_tag``."""
@@ -64,7 +69,8 @@ def parse_config(text: str, path: str) -> dict[str, Value]:
 
 def parse_server_settings(text: str, path: str) -> ServerFile:
     """Return the relevant settings of a configuration, or raise ``BadSettingsError``."""
-    top = _lowercase_fields(parse_config(text, path))
+    parsed = parse_config(text, path)
+    top = _lowercase_fields(parsed)
     # Stream info has a `cluster` key too, but a server accepts `config` only as a variable.
     if not top.keys() & _TYPICAL or ("config" in top and not top["config"].used):
         raise BadSettingsError(
@@ -78,16 +84,21 @@ def parse_server_settings(text: str, path: str) -> ServerFile:
     if switch is False or (isinstance(switch, str) and switch.lower().startswith("disable")):
         raise BadSettingsError(f"{path} disables JetStream; pass only the files of servers that run JetStream")
     cluster = _lowercase_fields(top["cluster"].content) if "cluster" in top else None
-    ignored = [
-        *_find_ignored_setting_names("", top, "jetstream", "cluster", "server_tags"),
-        *_find_ignored_setting_names("jetstream.", jetstream, "enabled", "unique_tag", *_SYNC),
-        *_find_ignored_setting_names("cluster.", cluster or {}, "routes"),
-    ]
+    config, others = select_settings(convert_to_plain_data(parsed))
+    ignored = [name for name in others if name not in _READ]
+    ignored += [name for name, value in _flatten_blocks(config).items() if value == _UNSET]
+    config = _drop_unset_values(config)
+    if not has_jetstream_account(config):  # The user's streams are then in the global account, or in that of a JWT.
+        ignored += [name for name in _OF_ACCOUNTS if config.pop(name, None) is not None]
+    intervals = [value.content for key, value in jetstream.items() if key in _SYNC]
+    if isinstance(block := config.get("jetstream"), dict):
+        block.pop("sync_interval", None)
     return ServerFile(
         path,
-        _parse_sync_interval(jetstream, path),
+        parse_sync_interval(intervals[-1], path) if intervals else None,
         _count_routes(cluster),
         tuple(ignored),
+        {name: value for name, value in config.items() if value != {}},
         "".join(_list_strings(top.get("server_name"))),
         tuple(tag.strip().lower() for tag in _list_strings(top.get("server_tags"))),
         "".join(_list_strings(jetstream.get("unique_tag"))).strip().lower(),
@@ -104,17 +115,40 @@ def _lowercase_fields(content: Content) -> dict[str, Value]:
     return {key.lower(): value for key, value in content.items()} if isinstance(content, dict) else {}
 
 
-def _find_ignored_setting_names(prefix: str, fields: dict[str, Value], *used: str) -> Iterator[str]:
-    """Yield the names of the other settings. A key of any other form may be a stray part of a secret."""
-    others = (key for key, value in fields.items() if key not in used and not value.used)
-    return (f"{prefix}{key}" for key in others if _SETTING.fullmatch(key))
+def list_setting_names(config: Config) -> list[str]:
+    """Return the names of the settings, such as ``max_payload`` and ``jetstream.limits``, without any value."""
+    return list(_flatten_blocks(config))
 
 
-def _parse_sync_interval(jetstream: dict[str, Value], path: str) -> Nanos | None:
-    found = [value for key, value in jetstream.items() if key in _SYNC]
-    if not found:
+def _flatten_blocks(config: Config) -> Config:
+    flat: Config = {}
+    for name, value in config.items():
+        if name in _BLOCKS and isinstance(value, dict):
+            flat |= {f"{name}.{key}": each for key, each in value.items()}
+        else:
+            flat[name] = value
+    return flat
+
+
+def _drop_unset_values(block: Config) -> Config:
+    """Return the settings without the unset variables, and without the users whose names are unset."""
+
+    def drop_from(value: object) -> object:
+        if isinstance(value, list):
+            return [drop_from(each) for each in value if each != _UNSET and not _is_unset_user(each)]
+        return _drop_unset_values(value) if isinstance(value, dict) else value
+
+    return {name: drop_from(value) for name, value in block.items() if value != _UNSET}
+
+
+def _is_unset_user(value: object) -> bool:
+    return isinstance(value, dict) and _UNSET in (value.get("user"), value.get("nkey"))
+
+
+def parse_sync_interval(content: object, path: str) -> Nanos | None:
+    """Return the ``sync_interval`` of a file: 0 for ``always``, or None for the default. Raise ``BadSettingsError``."""
+    if content is None:
         return None
-    content = found[-1].content
     if content == _UNSET:
         raise BadSettingsError(f"`sync_interval` in {path} refers to an environment variable that is not set")
     if isinstance(content, str) and content.lower() == "always":

@@ -26,6 +26,10 @@ _UNSYNCED: Final = (
     "A power failure can destroy the messages that were acknowledged since the last fsync. `sync_interval` sets the "
     "time between fsyncs."
 )
+_NO_LEADER: Final = (
+    "nats-server fsyncs a stream's Raft snapshot, but not the messages that it covers. A replica that has lost them "
+    "waits for a leader, so the stream can stay without one if several replicas lose power."
+)
 _MAJORITY: Final = "A stream accepts no messages while half or more of its replicas are unavailable."
 _EXPIRED: Final = "A retry is stored again if it arrives more than `duplicate_window` after the first copy."
 _BLOCKED: Final = (
@@ -99,7 +103,9 @@ def _suggest_durability(failure: Failure, settings: Settings, now: Prediction) -
         names.append("sync_interval: always")
     if names and now.lost.worst != 0:
         interval = 0 if failure.cuts_power else settings.sync_interval
-        yield Candidate(", ".join(names), replace(settings, storage="file", sync_interval=interval), ("lost",))
+        # The change also moves the failure, so only an endless stall can be said to depend on it.
+        targets = _AVAILABILITY if now.stall_seconds.worst is None else _AVAILABILITY[:1]
+        yield Candidate(", ".join(names), replace(settings, storage="file", sync_interval=interval), targets)
 
 
 def _suggest_replicas(failure: Failure, settings: Settings, now: Prediction) -> Iterator[Candidate]:
@@ -190,6 +196,8 @@ def rules_explaining_impact(
     has_unsynced_writes = settings.storage == "file" and settings.sync_interval != 0
     if failure.cuts_power and has_unsynced_writes and any(each.lost.worst != 0 for each in predictions):
         found.append(_UNSYNCED)
+    if failure.cuts_power and has_unsynced_writes and any(each.stall_seconds.worst is None for each in predictions):
+        found.append(_NO_LEADER)
     stalls = any(figure_or_infinity(each.stall_seconds.worst) > _NOTICEABLE_SECONDS for each in predictions)
     if stalls:
         found.append(failure.stall_rule if settings.num_replicas >= failure.replicas_needed else _MAJORITY)

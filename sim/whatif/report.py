@@ -1,13 +1,14 @@
 """Answers every question about one stream: each failure with its own settings, and then with changed settings."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Final, final
+from typing import final
 
 import msgspec
 
 from refjs.search.workers import InlineWorker, Workers
 from refjs.support.release_names import REFJS
+from refjs.support.wording import format_count
 from sim.plans.plan import Plan
 from sim.whatif.failures import Failure, list_failures
 from sim.whatif.remedies import (
@@ -17,7 +18,7 @@ from sim.whatif.remedies import (
     find_reduced_metrics,
     rules_explaining_impact,
 )
-from sim.whatif.settings import Load, Provenance, Settings, Used
+from sim.whatif.settings import Load, Provenance, Server, Settings, Used
 from sim.whatif.trials import (
     Case,
     Figure,
@@ -28,12 +29,6 @@ from sim.whatif.trials import (
     summarise_impacts,
     worst_trial,
 )
-
-COMPARED_RELEASE: Final = "2.15.4"
-"""The nats-server release whose real runs are compared with the model.
-
-See docs/study-failures/what-if.md.
-"""
 
 
 @final
@@ -48,14 +43,13 @@ class Change(msgspec.Struct, frozen=True):
 
 @final
 class Answer(msgspec.Struct, frozen=True):
-    """The predicted impact of one failure. ``compared`` says whether the model was checked for this kind of failure."""
+    """The predicted impact of one failure."""
 
     failure: str
     description: str
-    compared: bool
     nats_server: Prediction
     refjs: Prediction | None
-    """The value is None if the study does not simulate the rules of refjs."""
+    """The value is None if the study does not simulate refjs."""
     changes: tuple[Change, ...]
     rules: tuple[str, ...]
     rejected_changes: tuple[Change, ...]
@@ -83,30 +77,32 @@ class Study:
 
     failures: Sequence[Failure]
     load: Load
-    release: str
+    server: Server
     seeds: range
-    workers: Workers[tuple[Case, int], Trial] = field(default_factory=lambda: InlineWorker(run_seeded_case))
+    workers: Workers[tuple[Case, int], Trial | None] = field(default_factory=lambda: InlineWorker(run_seeded_case))
     planned: Callable[[int], None] = lambda _runs: None
     advance: Callable[[], None] = lambda: None
     includes_refjs: bool = True
 
     def run_trials_and_build_report(self, settings: Settings, notes: Provenance) -> tuple[Report, dict[str, Plan]]:
-        """Return the report for a stream, and the plan of each failure's worst run under nats-server's rules."""
+        """Return the report for a stream, and the plan of each failure's worst run on the chosen server."""
         known = list_failures(settings.layout)
         failures = [failure for failure in self.failures if failure.applies_to(settings) and failure.name in known]
-        theirs = {failure.name: Case(failure.name, settings, self.load, self.release) for failure in failures}
-        ours = {failure.name: Case(failure.name, settings, self.load, REFJS) for failure in failures}
+        theirs = {failure.name: Case(failure.name, settings, self.load, self.server) for failure in failures}
+        ours = {failure.name: Case(failure.name, settings, self.load, Server(REFJS)) for failure in failures}
         trials = self._run_trials([*theirs.values(), *(ours.values() if self.includes_refjs else ())])
 
         def predicted(case: Case) -> Prediction:
             return summarise_impacts([trial.impact for trial in trials[case]])
 
         changed = {
-            (failure.name, candidate): Case(failure.name, candidate.settings, self.load, self.release)
+            (failure.name, candidate): Case(failure.name, candidate.settings, self.load, self.server, is_optional=True)
             for failure in failures
             for candidate in candidate_config_changes(failure, settings, self.load, predicted(theirs[failure.name]))
         }
         trials |= self._run_trials(list(changed.values()))
+        changed = {key: case for key, case in changed.items() if case in trials}
+        warnings = [text for name, case in theirs.items() for text in _list_run_warnings(name, trials[case])]
         answers: list[Answer] = []
         for failure in failures:
             tried = {each: predicted(case) for (name, each), case in changed.items() if name == failure.name}
@@ -117,7 +113,7 @@ class Study:
             settings.average_rate,
             tuple(notes.used),
             notes.ignored,
-            tuple(notes.warnings),
+            (*warnings, *notes.warnings),
             tuple(answers),
             tuple(failure.name for failure in self.failures if failure not in failures),
         )
@@ -140,12 +136,22 @@ class Study:
             changes.append(Change(candidate.text, after, find_improved_target_metrics(candidate, now, after), worsens))
         helpful = tuple(change for change in changes if change.improves)
         rejected = tuple(change for change in changes if not change.improves)
-        compared = failure.is_compared and self.release == COMPARED_RELEASE
         explained = rules_explaining_impact(
             failure, settings, (now, refjs) if refjs else (now,), [each.change for each in helpful]
         )
-        return Answer(failure.name, failure.description, compared, now, refjs, helpful, tuple(explained), rejected)
+        return Answer(failure.name, failure.description, now, refjs, helpful, tuple(explained), rejected)
 
     def _run_trials(self, cases: list[Case]) -> dict[Case, list[Trial]]:
         self.planned(len(cases) * len(self.seeds))
         return run_trials(cases, self.seeds, self.workers, self.advance)
+
+
+def _list_run_warnings(failure: str, trials: Sequence[Trial]) -> Iterator[str]:
+    if (worst := worst_trial(trials)).crash:
+        yield f"In {failure} with seed {worst.seed}, {worst.crash}."
+    if unread := sum(not each.impact.is_content_known for each in trials):
+        counted = "counts as `all`" if unread == len(trials) else "is left out"
+        yield (
+            f"In {failure}, no replica could be read after {unread} of {format_count(len(trials), 'run')}. "
+            f"That loss is unknown, and {counted}."
+        )

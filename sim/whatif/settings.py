@@ -8,6 +8,7 @@ import msgspec
 from refjs.core.types.time_text import format_duration
 from refjs.core.types.units import MINUTE, SECOND, Nanos
 from refjs.support.bad_input import BadInputError
+from refjs.support.release_names import describe_release
 
 SYNC_INTERVAL: Final[Nanos] = 2 * MINUTE
 """nats-server's default ``sync_interval``."""
@@ -71,6 +72,8 @@ class Settings(msgspec.Struct, frozen=True):
     average_rate: float | None = None
     """The messages per second that the real stream has received, if its info shows that."""
     layout: Layout = Layout()
+    server_config: str = "{}"
+    """The other settings of nats-server, without secrets. They are JSON, because a ``Settings`` must be hashable."""
 
 
 @final
@@ -86,6 +89,17 @@ class Load(msgspec.Struct, frozen=True):
 
 
 @final
+class Server(msgspec.Struct, frozen=True):
+    """The server that runs: refjs, a release of nats-server, or that release from the folder ``checkout``."""
+
+    release: str
+    checkout: str = ""
+
+    def __str__(self) -> str:
+        return describe_release(self.release) + (f" from {self.checkout}" if self.checkout else "")
+
+
+@final
 class Used(msgspec.Struct, frozen=True):
     """A simulated setting, with the file that it came from or the reason why its value was assumed."""
 
@@ -97,7 +111,7 @@ class Used(msgspec.Struct, frozen=True):
 @final
 @dataclass(slots=True)
 class Provenance:
-    """The settings that were used, the names of the ignored settings in each file, and warnings about the model."""
+    """The settings that were used, the names of the ignored settings in each file, and warnings about the result."""
 
     used: list[Used] = field(default_factory=list)
     ignored: dict[str, list[str]] = field(default_factory=dict)

@@ -8,12 +8,11 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from refjs.support.release_names import REFJS, describe_release
 from refjs.support.terminal import escape_control_chars
 from refjs.support.wording import format_count, join_with_and
 from sim.whatif.inputs import NO_STREAM_INFO
-from sim.whatif.report import COMPARED_RELEASE, Answer, Report
-from sim.whatif.settings import Load
+from sim.whatif.report import Answer, Report
+from sim.whatif.settings import Load, Server
 from sim.whatif.summary import LABELS, format_metric_value, summarise_report
 from sim.whatif.trials import Figure, Prediction
 
@@ -31,29 +30,10 @@ _CLIENTS: Final = (
 )
 
 
-def describe_model_validity(release: str) -> str:
-    """Return the statement of what the figures are, and of where they were checked."""
-    if release == REFJS:
-        return "These figures come from refjs itself, which runs on a simulated network and simulated disks."
-    checked = (
-        f"A failure is marked * if the model was compared with real runs of nats-server {COMPARED_RELEASE} on a few "
-        "typical configurations; docs/study-failures/what-if.md lists the differences. Unmarked failures "
-        "were not compared."
-        if release == COMPARED_RELEASE
-        else f"The model was calibrated against real runs of {COMPARED_RELEASE}, and not of this release."
-    )
-    return (
-        "These figures come from a model, not from nats-server. The simulator runs refjs with the known differences of "
-        f"{describe_release(release)} switched on. {checked}"
-    )
-
-
-def print_summary(console: Console, report: Report, release: str, load: Load) -> None:
+def print_summary(console: Console, report: Report, server: Server, load: Load) -> None:
     """Print the answer for one stream, with the assumptions and warnings that limit it."""
     workload = f"{format_count(load.rate, 'message')}/s, outages of {load.down_ms / 1000:g} s"
-    _print_paragraph(
-        console, f"Stream {report.stream} on a model of {describe_release(release)} ({workload})", 0, "bold"
-    )
+    _print_paragraph(console, f"Stream {report.stream} on {server} ({workload})", 0, "bold")
     if any(used.origin == NO_STREAM_INFO for used in report.used):
         _print_paragraph(console, "No stream info was given, so the stream's settings are assumed.", style="yellow")
     for line in summarise_report(report):
@@ -62,8 +42,8 @@ def print_summary(console: Console, report: Report, release: str, load: Load) ->
         _print_paragraph(console, f"Warning: {warning}", style="yellow")
 
 
-def print_model_and_workload(console: Console, release: str, load: Load, seeds: int) -> None:
-    """Print what is true of every report: the model and the workload."""
+def print_method(console: Console, server: Server, load: Load, seeds: int) -> None:
+    """Print what is true of every report: the server and the workload."""
     workload = (
         f"Workload: {format_count(load.rate, 'message')} per second, {load.work_ms} ms of work on each, "
         "fetched in batches "
@@ -71,7 +51,10 @@ def print_model_and_workload(console: Console, release: str, load: Load, seeds: 
         f"of {format_count(seeds, 'seed')}; more seeds can find a worse case."
     )
     _print_heading(console, "Method")
-    _print_paragraph(console, describe_model_validity(release))
+    _print_paragraph(
+        console,
+        f"These figures come from {server}, which ran in simulated time on a simulated network and simulated disks.",
+    )
     _print_paragraph(console, workload)
     _print_paragraph(console, "`--json` adds the figures for refjs, and the changes that did not help.")
 
@@ -134,8 +117,7 @@ def _build_impact_table(report: Report) -> Table:
     for answer in report.failures:
         lost, *others = (format_median_and_worst(answer.nats_server, figure) for figure in _COLUMNS)
         style = "" if answer.nats_server.lost.worst == 0 else "red"
-        label = f"{answer.failure} *" if answer.compared else answer.failure
-        table.add_row(label, Text(lost, style=style), *others)
+        table.add_row(answer.failure, Text(lost, style=style), *others)
     return table
 
 

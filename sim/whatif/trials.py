@@ -10,13 +10,14 @@ import msgspec
 
 from refjs.search.loop import play_each
 from refjs.search.workers import Workers
+from refjs.support.release_names import REFJS
 from sim.histories.records import Failed
 from sim.plans.plan import Plan
 from sim.scenarios.scenario import collect_garbage, run
 from sim.scenarios.whatif import whatif
 from sim.whatif.failures import START_MS, build_failure_plan, list_failures
 from sim.whatif.impact import Impact, had_acks_before_failure, measure_failure_impact
-from sim.whatif.settings import BadSettingsError, Load, Settings
+from sim.whatif.settings import BadSettingsError, Load, Server, Settings
 
 _STARTS_MS: Final = (START_MS, 3 * START_MS, 9 * START_MS)
 """The start times to try. Split votes can delay the first election, and so the creation of the stream."""
@@ -27,12 +28,14 @@ Figure = Literal["lost", "stall_seconds", "consumer_stall_seconds", "duplicates"
 @final
 @dataclass(frozen=True, slots=True)
 class Case:
-    """One failure of one configuration, under the rules of one release."""
+    """One failure of one configuration, on one server."""
 
     failure: str
     settings: Settings
     load: Load
-    release: str
+    server: Server
+    is_optional: bool = False
+    """Whether these are changed settings, which the user's servers may reject."""
 
 
 @final
@@ -44,6 +47,8 @@ class Trial:
     seed: int
     plan: Plan
     impact: Impact
+    crash: str = ""
+    """How a nats-server crashed or hung by itself in this run, if one did."""
 
 
 @final
@@ -71,9 +76,14 @@ class Prediction(msgspec.Struct, frozen=True):
         return spread
 
 
-def run_seeded_case(seeded: tuple[Case, int]) -> Trial:
-    """Simulate a case with a seed in a worker."""
-    return run_trial(*seeded)
+def run_seeded_case(seeded: tuple[Case, int]) -> Trial | None:
+    """Simulate a case with a seed in a worker. Return None if the case is optional and cannot be simulated."""
+    try:
+        return run_trial(*seeded)
+    except BadSettingsError:
+        if seeded[0].is_optional:
+            return None
+        raise
 
 
 def run_trial(case: Case, seed: int) -> Trial:
@@ -85,50 +95,60 @@ def run_trial(case: Case, seed: int) -> Trial:
             list_failures(case.settings.layout)[case.failure],
             case.settings,
             case.load,
-            case.release,
+            case.server,
             seed,
             start_ms=start_ms,
         )
         history = run(whatif(), seed, plan).history
         failed = next(history.of(Failed), None)
-        if failed is None and had_acks_before_failure(history, plan):
-            return Trial(case, seed, plan, measure_failure_impact(history, plan.clients or ()))
+        # A crash of nats-server is a result of the failure. A crash of refjs is a bug in this program.
+        is_measurable = case.server.release != REFJS and all(each.what == "server" for each in history.of(Failed))
+        if (failed is None or is_measurable) and had_acks_before_failure(history, plan):
+            impact = measure_failure_impact(history, plan.clients or ())
+            return Trial(case, seed, plan, impact, failed.findings[0] if failed else "")
         problem = failed.findings[0] if failed else problem
         if failed is not None and failed.what != "clients":
             break
-    raise BadSettingsError(f"cannot simulate {case.failure} as {case.release} with seed {seed}: {problem}")
+    raise BadSettingsError(f"cannot simulate {case.failure} on {case.server} with seed {seed}: {problem}")
 
 
 def run_trials(
-    cases: Iterable[Case], seeds: range, workers: Workers[tuple[Case, int], Trial], advance: Callable[[], None]
+    cases: Iterable[Case], seeds: range, workers: Workers[tuple[Case, int], Trial | None], advance: Callable[[], None]
 ) -> dict[Case, list[Trial]]:
-    """Run every case with every seed. ``advance`` is called after each run."""
+    """Run every case with every seed. ``advance`` is called after each run.
+
+    The result lacks an optional case that could not be simulated with every seed.
+    """
     trials: dict[Case, list[Trial]] = {case: [] for case in cases}
     for trial in play_each(workers, product(trials, seeds), in_order=True):
-        trials[trial.case].append(trial)
+        if trial is not None:
+            trials[trial.case].append(trial)
         advance()
-    return trials
+    return {case: found for case, found in trials.items() if len(found) == len(seeds)}
 
 
 def summarise_impacts(impacts: Sequence[Impact]) -> Prediction:
-    """Return the median and the worst case of each figure."""
+    """Return the median and the worst case of each figure. An unknown loss counts only if no loss is known."""
+    known = [impact for impact in impacts if impact.is_content_known] or impacts
     return Prediction(
-        _median_and_worst([impact.lost for impact in impacts]),
-        _median_and_worst([impact.lost_seconds for impact in impacts]),
+        _median_and_worst([impact.lost for impact in known]),
+        _median_and_worst([impact.lost_seconds for impact in known]),
         _median_and_worst([impact.stall_seconds for impact in impacts]),
         _median_and_worst([impact.duplicates for impact in impacts]),
-        _median_and_worst([impact.stored_twice for impact in impacts]),
+        _median_and_worst([impact.stored_twice for impact in known]),
         _median_and_worst([impact.consumer_stall_seconds for impact in impacts]),
     )
 
 
 def worst_trial(trials: Sequence[Trial]) -> Trial:
-    """Return the run that lost the most, or else the one that stalled the longest."""
+    """Return the run in which a server crashed, or else the one that lost the most or stalled the longest."""
 
-    def rank_trial(trial: Trial) -> tuple[float, float]:
+    def rank_trial(trial: Trial) -> tuple[bool, float, float]:
         impact = trial.impact
-        return figure_or_infinity(impact.lost), max(
-            figure_or_infinity(impact.stall_seconds), figure_or_infinity(impact.consumer_stall_seconds)
+        return (
+            bool(trial.crash),
+            figure_or_infinity(impact.lost),
+            max(figure_or_infinity(impact.stall_seconds), figure_or_infinity(impact.consumer_stall_seconds)),
         )
 
     return max(trials, key=rank_trial)

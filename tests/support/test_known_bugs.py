@@ -49,7 +49,7 @@ def test_origin_is_concerned_by_the_stream_that_copies_it() -> None:
 
 
 def test_whatif_warns_of_the_bugs_of_its_release(tmp_path: Path) -> None:
-    """The warning comes from a setting that the model ignores."""
+    """The warning comes from a setting that the simulation ignores."""
     (info := tmp_path / "stream.json").write_text(json.dumps({"config": HUB}))
 
     def warnings(release: str) -> str:

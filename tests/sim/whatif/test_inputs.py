@@ -3,6 +3,7 @@
 The JSON files in ``files`` were printed by version 0.5.1 of the ``nats`` command for nats-server 2.15.4.
 """
 
+import json
 import subprocess
 from pathlib import Path
 from typing import Final
@@ -30,9 +31,10 @@ def test_a_helm_file_and_the_output_of_the_nats_command_are_read() -> None:
     pull, push = settings.consumers
     assert pull == Consumer("billing", "explicit", 30 * SECOND)
     assert (push.is_push, push.ack_wait, push.backoff[1], push.max_deliver) == (True, MINUTE, 174 * SECOND, 20)
-    assert {"tls", "jetstream.key", "cluster.authorization"} <= set(notes.ignored[str(FILES / "helm.conf")])
+    assert {"tls", "accounts", "cluster.authorization"} <= set(notes.ignored[str(FILES / "helm.conf")])
+    assert json.loads(settings.server_config)["jetstream"]["max_file_store"] == 10 << 30
     assert "max_age" in notes.ignored[str(FILES / "stream.json")]
-    assert SECRET not in repr(notes)
+    assert SECRET not in repr((settings, notes))
 
 
 def test_includes_and_variables_are_resolved(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -42,6 +44,16 @@ def test_includes_and_variables_are_resolved(tmp_path: Path, monkeypatch: pytest
 
     assert read(tmp_path, "include ./js.conf")[0].sync_interval == 10 * SECOND
     assert read(tmp_path, "jetstream { sync_interval: $WHATIF_SYNC }")[0].sync_interval == 0
+
+
+def test_settings_with_unset_variables_are_left_out(tmp_path: Path) -> None:
+    """A server would reject the placeholder as a size, and two users with it as their name."""
+    users = "users: [{user: $NO_NAME}, {user: $NO_NAME}, {user: app, password: $NO_PASSWORD}]"
+    settings, notes = read(tmp_path, f"max_payload: $NO_SIZE, ping_max: 3, accounts {{A {{jetstream: true, {users}}}}}")
+
+    accounts = {"A": {"jetstream": True, "users": [{"user": "app"}]}}
+    assert json.loads(settings.server_config) == {"ping_max": 3, "accounts": accounts}
+    assert list(notes.ignored.values()) == [["max_payload"]]
 
 
 def routes(count: int) -> str:
@@ -76,15 +88,16 @@ def test_the_cluster_size_is_inferred(tmp_path: Path, texts: tuple[str, ...], se
     [
         (('jetstream {sync_interval: "1h"}',), "`sync_interval` is simulated as 10m"),
         (("jetstream {sync_interval: always}", "jetstream {}"), "differ in `sync_interval`"),
+        (("port: 1, max_payload: 1M", "port: 1, max_payload: 2M"), "differ in their limits"),
         ((info("stream", retention="workqueue"),), "`retention` is simulated as `limits`"),
-        ((info("stream", num_replicas=1, persist_mode="async"),), "`persist_mode: async` is not modelled"),
+        ((info("stream", num_replicas=1, persist_mode="async"),), "`persist_mode: async` is not simulated"),
         ((info("stream", mirror={"name": "X"}),), "`mirror` and `sources` are not simulated"),
         ((info("stream"), info("consumer", num_replicas=1)), "fewer replicas than its stream"),
         ((info("stream"), info("consumer", durable_name="")), "fewer replicas than its stream"),
         ((info("stream"), info("consumer", ack_wait=3_600 * SECOND)), "`ack_wait` of billing is simulated as 10m"),
     ],
 )
-def test_a_setting_outside_the_model_gets_a_warning(tmp_path: Path, texts: tuple[str, ...], warning: str) -> None:
+def test_a_setting_that_is_not_simulated_gets_a_warning(tmp_path: Path, texts: tuple[str, ...], warning: str) -> None:
     """The report says so if a setting could change an answer but is not simulated as written."""
     (only,) = (each for each in read(tmp_path, *texts)[1].warnings if "this bug of nats-server" not in each)
 

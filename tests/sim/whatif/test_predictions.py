@@ -8,16 +8,18 @@ import pytest
 
 from refjs.cli.main import main
 from refjs.core.types.units import SECOND
+from refjs.support.release_names import NEWEST, REFJS
 from sim.histories.history import History
 from sim.histories.records import Completed, Delivered, Ended, Invoked, Outcome
 from sim.whatif.failures import FAILURES, build_failure_plan
 from sim.whatif.impact import Impact, measure_failure_impact
 from sim.whatif.report import Study
-from sim.whatif.settings import Consumer, Load, Provenance, Settings
+from sim.whatif.settings import Consumer, Load, Provenance, Server, Settings
 from sim.whatif.trials import Case, Spread, run_trial, summarise_impacts
-from sim.world.releases import Release
+from tests.sim.whatif.input_files import FILES
+from tests.support.manual import sections
 
-NATS: Final = Release.NATS_2_15
+NATS: Final = Server(NEWEST)
 SHORT: Final = Load(down_ms=2_000)
 
 
@@ -43,17 +45,34 @@ def test_unbounded_loss_ranks_as_the_worst() -> None:
     assert summary.lost == Spread(7, None)
 
 
-def test_the_first_seeds_cover_the_fsync_interval_evenly() -> None:
-    """Seed 0 cuts the power just before an fsync, which loses the most."""
-    plans = [build_failure_plan(FAILURES["power_all"], Settings(), Load(), NATS, seed) for seed in range(4)]
+def test_the_manual_lists_every_failure() -> None:
+    """Each failure has a row in the table of simulated failures."""
+    listed = sections("study-failures/what-if.md", "Simulated failures")
 
-    assert [round(plan.faults[0].at_ms / 1_000) - 120 for plan in plans] == [120, 60, 90, 30]
+    assert [name for name in FAILURES if f"\n| `{name}` |" not in listed] == []
 
 
+@pytest.mark.parametrize(("server", "seconds"), [(NATS, [180, 240, 150, 210]), (Server(REFJS), [240, 180, 210, 150])])
+def test_the_first_seeds_cover_the_fsync_interval_evenly(server: Server, seconds: list[int]) -> None:
+    """Seed 0 cuts the power just before the earliest time of an fsync."""
+    settings = Settings(servers=1, num_replicas=1)
+    plans = [build_failure_plan(FAILURES["power_one"], settings, Load(), server, seed) for seed in range(4)]
+
+    assert [round(plan.faults[0].at_ms / 1_000) for plan in plans] == seconds
+
+
+def test_seeds_spread_a_partition_over_the_leaders_quorum_check() -> None:
+    """An isolated leader steps down 10 to 20 s later, depending on when its last check was."""
+    plans = [build_failure_plan(FAILURES["partition"], Settings(), Load(), NATS, seed) for seed in range(100)]
+
+    assert {plan.faults[0].at_ms // 1_000 % 10 for plan in plans} == set(range(10))
+
+
+@pytest.mark.needs("go")
 def test_the_command_reports_a_loss_and_simulates_its_remedy(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """A power failure loses one interval of messages on nats-server, and none with ``always`` or on refjs."""
+    """A power failure loses up to one interval of messages on nats-server, and none with ``always`` or on refjs."""
     config = tmp_path / "nats.conf"
     config.write_text('jetstream {sync_interval: "5s", key: hunter2}\ncluster {routes: ["nats://u:hunter2@a:1"]}')
     words = ["--failure", "power_all", "--seeds", "1", "--down", "1", "--jobs", "1", "--plans", str(tmp_path / "out")]
@@ -62,19 +81,20 @@ def test_the_command_reports_a_loss_and_simulates_its_remedy(
 
     printed = capsys.readouterr().out
     (answer,) = json.loads(printed)["streams"][0]["failures"]
-    assert 14 <= answer["nats_server"]["lost"]["worst"] <= 15
+    assert 5 <= answer["nats_server"]["lost"]["worst"] <= 15
     assert answer["refjs"]["lost"] == {"median": 0, "worst": 0}
     assert [(each["change"], each["nats_server"]["lost"]["worst"]) for each in answer["changes"]] == [
         ("sync_interval: always", 0)
     ]
     assert "since the last fsync" in answer["rules"][0]
-    assert not answer["compared"]
+    assert json.loads(printed)["server"] == f"nats-server {NEWEST}"
     plan = tmp_path / "out" / "ORDERS-power_all.yaml"
     assert "hunter2" not in printed + plan.read_text()
     assert main(["sim", "run", "--plan", str(plan)]) == 1
 
 
-def test_text_report_names_the_model_and_the_settings(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+@pytest.mark.needs("go")
+def test_text_report_names_the_server_and_the_settings(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """A standalone memory stream loses everything in a kill. Control characters in names are escaped."""
     stream = tmp_path / "stream.json"
     stream.write_text(json.dumps({"config": {"name": "S\x1b[2J", "storage": "memory", "max_msgs": 5}}))
@@ -84,9 +104,9 @@ def test_text_report_names_the_model_and_the_settings(tmp_path: Path, capsys: py
 
     text = " ".join(capsys.readouterr().out.split())
     for expected in (
-        "These figures come from a model, not from nats-server.",
+        f"These figures come from nats-server {NEWEST}, which ran in simulated time",
         "Stream S\\x1b[2J",
-        "kill * all / all",
+        "kill all / all",
         "With `storage: file`: lost messages 0 / 0",
         "With `num_replicas: 3, servers: 3`: lost messages 0 / 0",
         "so few servers or replicas: partition",
@@ -96,24 +116,33 @@ def test_text_report_names_the_model_and_the_settings(tmp_path: Path, capsys: py
         assert expected in text
 
 
-@pytest.mark.parametrize("words", [["--failure", "flood"], ["--release", "2.9"], ["missing.conf"]])
+@pytest.mark.parametrize(
+    "words",
+    [
+        ["--failure", "flood"],
+        ["--release", "2.9"],
+        ["--checkout", "missing"],
+        ["--checkout", ".", "--release", "2.12"],
+        ["missing.conf"],
+    ],
+)
 def test_bad_arguments_exit_with_code_2(words: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     """The error is one line."""
     assert main(["sim", "whatif", *words]) == 2
     assert len(capsys.readouterr().err.splitlines()) == 1
 
 
-@pytest.mark.long
+@pytest.mark.needs("go")
 def test_only_nats_server_loses_a_replicated_memory_stream() -> None:
-    """refjs keeps the Raft log of a memory stream on disk. One restart loses nothing under either rules."""
+    """refjs keeps the Raft log of a memory stream on disk. One restart loses nothing on either server."""
 
-    def lost(failure: str, release: Release) -> int | None:
-        return run_trial(Case(failure, Settings(storage="memory"), SHORT, release), 0).impact.lost
+    def lost(failure: str, server: Server) -> int | None:
+        return run_trial(Case(failure, Settings(storage="memory"), SHORT, server), 0).impact.lost
 
-    assert (lost("kill_all", NATS), lost("kill_all", Release.REFJS), lost("kill", NATS)) == (None, 0, 0)
+    assert (lost("kill_all", NATS), lost("kill_all", Server(REFJS)), lost("kill", NATS)) == (None, 0, 0)
 
 
-@pytest.mark.long
+@pytest.mark.needs("go")
 def test_a_short_ack_wait_is_named_as_the_cause_of_duplicates() -> None:
     """A worker needs longer for a batch than ``ack_wait`` allows, so a backlog is delivered repeatedly."""
     settings = Settings(servers=1, num_replicas=1, consumers=(Consumer(ack_wait=SECOND // 2),))
@@ -129,6 +158,7 @@ def test_a_short_ack_wait_is_named_as_the_cause_of_duplicates() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.needs("go")
 @pytest.mark.parametrize(
     "settings",
     [
@@ -148,8 +178,8 @@ def test_every_failure_can_be_simulated(settings: Settings) -> None:
     assert settings.num_replicas == 1 or all(each.refjs and each.refjs.lost.worst == 0 for each in report.failures)
 
 
-@pytest.mark.long
-def test_nats_server_model_needs_one_election_after_a_full_restart() -> None:
+@pytest.mark.needs("go")
+def test_nats_server_needs_one_election_after_a_full_restart() -> None:
     """A real nats-server does not wait for a meta leader before its streams elect their own leaders."""
     stall = run_trial(Case("kill_all", Settings(), SHORT, NATS), 1).impact.stall_seconds
 
@@ -157,6 +187,43 @@ def test_nats_server_model_needs_one_election_after_a_full_restart() -> None:
     assert 2 + 4 <= stall <= 2 + 7
 
 
+@pytest.mark.needs("go")
 def test_lagging_replica_and_power_failure_lose_messages_with_the_first_seed() -> None:
     """The loss needs one outcome of an election, so a report must not leave that to chance."""
     assert run_trial(Case("power_lagging", Settings(sync_interval=10 * SECOND), Load(), NATS), 0).impact.lost
+
+
+@pytest.mark.needs("go")
+@pytest.mark.parametrize("seed", range(3))
+def test_power_failure_keeps_the_old_content_of_an_encrypted_store(seed: int) -> None:
+    """nats-server does not fsync the key of a store, but the operating system has long written it back."""
+    settings = Settings("S", 1, 10 * SECOND, 1, server_config='{"jetstream": {"key": "k"}}')
+
+    trial = run_trial(Case("power_one", settings, SHORT, NATS), seed)
+
+    assert trial.impact.lost in range(31)
+    assert not trial.crash
+
+
+@pytest.mark.needs("go")
+def test_servers_get_the_limits_of_the_file(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """A change that the account's limits forbid is not suggested, and a stream that they forbid is an error."""
+    config, stream = tmp_path / "nats.conf", tmp_path / "stream.json"
+    config.write_text("accounts {A {jetstream {max_file: 0, max_mem: 1M}, users: [{user: a, password: hunter2}]}}")
+    words = ["sim", "whatif", str(config), str(stream), "--failure", "kill", "--seeds", "1", "--jobs", "1"]
+
+    stream.write_text(json.dumps({"config": {"name": "S", "storage": "memory"}}))
+    assert main([*words, "--plans", str(tmp_path)]) == 0
+    report = capsys.readouterr().out
+    assert ("storage: file" in report, "num_replicas: 3" in report) == (False, True)
+    assert "hunter2" not in report + (tmp_path / "S-kill.yaml").read_text()
+
+    stream.write_text(json.dumps({"config": {"name": "S", "storage": "file"}}))
+    assert main(words) == 2
+    assert "insufficient storage" in capsys.readouterr().err
+
+
+@pytest.mark.needs("go")
+def test_helm_file_with_unset_variables_can_be_simulated() -> None:
+    """Its only account has no JetStream, so the stream is in the global account."""
+    assert main(["sim", "whatif", str(FILES / "helm.conf"), "--failure", "kill", "--seeds", "1", "--jobs", "1"]) == 0

@@ -81,6 +81,7 @@ def test_wrong_site_option_gets_one_sentence(sites: list[str], servers: int | No
         read_stream_settings([], servers, SiteOptions(sites))
 
 
+@pytest.mark.needs("go")
 def test_zone_with_two_replicas_stops_the_stream_and_a_spread_helps(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
