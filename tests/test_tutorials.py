@@ -74,7 +74,7 @@ def test_the_python_example_runs(tmp_path: Path) -> None:
     assert re.fullmatch(r"[1-9]\d* seconds without a leader\n", run(["-c", with_process], tmp_path))
 
 
-@pytest.mark.long
+@pytest.mark.needs("go")
 @pytest.mark.parametrize("number", range(len(blocks(EXPERIMENTS, "python"))))
 def test_experiment_prints_the_output_that_the_page_shows(number: int, tmp_path: Path) -> None:
     """Each program on the page about experiments runs as a script."""

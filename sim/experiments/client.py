@@ -14,6 +14,7 @@ from refjs.support.durations import Duration, nanoseconds
 from sim.clients.application import API_TIMEOUT_NS
 from sim.clients.session import Answer, Caller, NoAnswer, Session
 from sim.deployments.deployment import Served
+from sim.deployments.real.cluster import RealCluster
 from sim.experiments.wiretap import StreamDirectory, Wiretap
 from sim.workbench import Received, RefusedError, Stored, check_response, read_message, read_state
 from sim.world.scheduler import Line
@@ -30,7 +31,9 @@ class Client:
     An event raises ``RefusedError`` if the server rejects the request, and ``TimeoutError`` if no response arrives.
     """
 
-    def __init__(self, world: World, cluster: Served, streams: StreamDirectory, name: str, origin: Nanos) -> None:
+    def __init__(
+        self, world: World, cluster: Served | RealCluster, streams: StreamDirectory, name: str, origin: Nanos
+    ) -> None:
         self.name = name
         self.env: simpy.Environment = world
         """The SimPy environment. Its unit of time is the nanosecond."""

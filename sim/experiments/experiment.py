@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.support.durations import Duration, nanoseconds
-from refjs.support.release_names import NEWEST, REFJS
+from refjs.support.release_names import REFJS
 from refjs.support.validation_errors import format_validation_error
 from sim.analysis.figures import measure
 from sim.experiments.handler_times import HandlerTimes, set_handler_times
@@ -17,6 +17,7 @@ from sim.experiments.inputs import check_count, convert_rate, convert_to_ms
 from sim.experiments.layout import Layout
 from sim.experiments.result import FIGURES, Result
 from sim.experiments.runner import CONNECTING_MS, Coroutine, NotReadyError, Process, Programs, Runner
+from sim.experiments.servers import PathName, build_setup
 from sim.faults import LEADER, Ambush, Fault, Kill, Partition, Pause, PowerFailure
 from sim.faults.targets import FaultBase
 from sim.limits import INT64_MAX, PATTERNS
@@ -33,7 +34,9 @@ from sim.plans.actions import (
     Work,
     client_names,
 )
+from sim.plans.fsync_times import find_next_fsync_of_refjs, spread_over_interval
 from sim.plans.plan import BadPlanError, Plan, check
+from sim.scenarios.playable import check_playable
 from sim.scenarios.scenario import DRAIN_NS
 from sim.workbench import convert_durations
 from sim.world.setup import Setup
@@ -56,34 +59,36 @@ class Experiment:
     """Servers, workloads and faults. Each method adds to the experiment, and returns it.
 
     A duration is a string such as ``"30s"``, a ``timedelta``, or a number of seconds. Times count from the start of
-    the experiment, when the streams exist and have been fsynced. Bad input raises ``ValueError``.
+    the experiment, when the streams exist and are on disk. Bad input raises ``ValueError``.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - independent options
         self,
         servers: int | None = None,
         *,
-        release: str = NEWEST,
+        release: str = "",
+        checkout: PathName | None = None,
+        config: PathName | None = None,
+        supercluster: bool = False,
         duration: Duration | None = None,
         settle: Duration | None = None,
-        sync_interval: Duration = "2m",
+        sync_interval: Duration | None = None,
         **setup: Any,  # noqa: ANN401 - the fields of ``Setup``
     ) -> None:
         """Describe a standalone server or a cluster, by default of three servers or of those in its sites.
 
+        The servers are ``"refjs"``, a ``release`` of nats-server (by default the newest), or its source in the folder
+        ``checkout``. nats-server gets the limits, timeouts and accounts of the file ``config``. With ``supercluster``,
+        each region is a cluster of its own. ``sync_interval`` can be ``"always"``, and replaces that of the file.
+
         The publishers run for ``duration``, by default for a minute or until 20 s after the last fault. The workers
-        then get ``settle`` to finish, by default 15 s more than the longest ``ack_wait``. ``sync_interval`` can be
-        ``"always"``. ``setup`` holds any other fields of ``Setup``.
+        then get ``settle`` to finish, by default 15 s more than the longest ``ack_wait``. ``setup`` holds any other
+        fields of ``Setup``.
         """
         if servers is not None:
             check_count("servers", servers)
-        for name in sorted(setup.keys() & {"sites", "links", "leaf_nodes"}):
-            raise ValueError(f"add the {name} with the methods site(), link() and leaf_node()")
-        interval = 0 if sync_interval == "always" else convert_to_ms("sync_interval", sync_interval)
-        text = f"{interval // 1000}s" if interval % 1000 == 0 else f"{interval}ms"
-        self._setup = Setup(release=release or NEWEST, sync_interval=text if interval else "always", **setup)
-        if self._setup.release == REFJS and "routes_end" not in setup:
-            self._setup = replace(self._setup, routes_end=True)
+        fields = setup | {"supercluster": supercluster}
+        self._setup, self._notes = build_setup(release, checkout, config, sync_interval, fields)
         self._duration = None if duration is None else convert_to_ms("duration", duration)
         self._settle = None if settle is None else convert_to_ms("settle", settle)
         self._layout = Layout(servers)
@@ -264,11 +269,15 @@ class Experiment:
         return self._build_plan(seed, _STARTUPS_MS[0])[0]
 
     def run(self, seed: int = 1, *, capture: bool = False) -> Result:
-        """Simulate the experiment. ``capture`` also records the network messages. A program's exception is raised."""
+        """Simulate the experiment. ``capture`` also records the network messages. A program's exception is raised.
+
+        The first run of a release of nats-server builds it, and raises ``ValueError`` if Go is missing.
+        """
         problem = ""
         for startup_ms in _STARTUPS_MS:
             plan, origin_ms = self._build_plan(seed, startup_ms)
-            runner = Runner(plan, origin_ms * MILLISECOND, Programs(self._processes, self._coroutines))
+            programs = Programs(self._processes, self._coroutines)
+            runner = Runner(plan, startup_ms * MILLISECOND, origin_ms * MILLISECOND, programs)
             try:
                 played = runner.play(capture=capture)
             except NotReadyError as error:
@@ -279,6 +288,7 @@ class Experiment:
                 **{name: getattr(measured, name) for name in FIGURES},
                 release=self._setup.release,
                 known_bugs=tuple(runner.usage.list_known_bugs(self._setup.release)),
+                notes=(*self._notes, *played.notes),
                 returned=runner.returned,
                 run=played,
                 origin_ns=origin_ms * MILLISECOND,
@@ -293,7 +303,10 @@ class Experiment:
         origin = startup_ms
         if setup.sync_interval_ns and any(isinstance(each, PowerFailure | Ambush) for each in self._faults):
             interval = setup.sync_interval_ns // MILLISECOND
-            origin = -(-startup_ms // interval) * interval
+            # The seeds spread the start, and so the failure, over the time between two fsyncs of nats-server.
+            shift = spread_over_interval(interval, seed - 1)
+            origin = startup_ms + shift if setup.real else find_next_fsync_of_refjs(startup_ms, interval)
+            setup = replace(setup, written_back_ms=origin) if setup.real else setup
         duration, healed = self._find_duration()
         faults = [replace(each, at_ms=origin + each.at_ms) for fault in self._faults for each in _expand(fault, setup)]
         actions = [_move_action(each, origin, duration, seed) for each in self._actions]
@@ -305,6 +318,8 @@ class Experiment:
         try:
             plan = msgspec.convert(msgspec.to_builtins(replace(plan, scenario="whatif", seed=seed)), Plan)
             check(plan)
+            if setup.real:
+                check_playable("whatif", plan, has_programs=True)
         except msgspec.ValidationError as error:
             problem = format_validation_error(error, patterns=PATTERNS)
             raise ValueError(f"the experiment's plan is invalid: {problem}") from None

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any, Final, final
 
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.support.known_bugs import describe_known_bugs
-from refjs.support.release_names import describe_release
 from sim.analysis.figures import Figures
 from sim.analysis.flows import Flows
 from sim.analysis.lanes import Role, groups, lanes
@@ -38,6 +37,8 @@ class Result(Figures):
     release: str
     known_bugs: tuple[str, ...]
     """The release's known bugs that concern the streams, and that the figures may not show."""
+    notes: tuple[str, ...]
+    """Remarks on the run, such as the settings of ``config`` that the servers did not get."""
     returned: dict[str, Any]
     """The return value of each process and coroutine by name, or ``UNKNOWN`` if it had not returned at the end."""
     run: Run
@@ -46,10 +47,16 @@ class Result(Figures):
     """When the experiment started, on the clock of ``run``."""
 
     def __repr__(self) -> str:
-        lines = [f"{describe_release(self.release)}, seed {self.run.seed}"]
+        lines = [f"{self.server}, seed {self.run.seed}"]
         lines += [f"  {name:<24}{getattr(self, name)}" for name in FIGURES]
         lines += [f"  {name} returned {value!r:.80}" for name, value in self.returned.items()]
+        lines += [f"  note: {note}" for note in self.notes]
         return "\n".join([*lines, *describe_known_bugs(self.release, self.known_bugs)])
+
+    @property
+    def server(self) -> str:
+        """Which server ran, such as ``nats-server 2.15.4`` or ``refjs``."""
+        return self.run.server
 
     @property
     def publishes(self) -> pd.DataFrame:
@@ -106,7 +113,7 @@ class Result(Figures):
         figure = draw(self.run.history, origin=self.origin_ns)
         stall = "unknown" if self.stall_seconds is UNKNOWN else f"{self.stall_seconds:.1f} s"
         title = f"lost messages: {self.lost}, longest stall: {stall}"
-        figure.texts[0].set_text(f"{title} ({describe_release(self.release)}, seed {self.run.seed})")
+        figure.texts[0].set_text(f"{title} ({self.server}, seed {self.run.seed})")
         return figure
 
     def report(self) -> InlineReport:

@@ -22,15 +22,19 @@ from sim.clients.session import Caller
 from sim.clients.workload import stream_config_of
 from sim.deployments.deployment import Served
 from sim.deployments.jetstream_cluster import JetStreamCluster
+from sim.deployments.real.cluster import RealCluster
+from sim.deployments.real.simulated_fleet import SimulatedFleet, build_programs
 from sim.experiments.client import Client
 from sim.experiments.wiretap import StreamDirectory, Wiretap
 from sim.faults.targets import Host
 from sim.histories.history import History
 from sim.histories.records import AppRan, Failed
 from sim.histories.unknown import UNKNOWN
+from sim.nats_server.builder import BuildError
 from sim.plans.actions import Action, AddConsumer, AddStream, Crash, CrashService, Program
 from sim.plans.plan import BadPlanError, Plan
 from sim.scenarios.application import list_disabled_guarantees, weaken_servers
+from sim.scenarios.playable import adapt_plan_to_simulated_time
 from sim.scenarios.scenario import Cluster, Run, run
 from sim.scenarios.whatif import whatif
 from sim.world.network import Network
@@ -66,10 +70,11 @@ class _ProgramError(BadPlanError):
 
 @final
 class Runner:
-    """One run of a plan whose experiment starts at ``origin``."""
+    """One run of a plan whose streams must exist by ``startup``, and whose experiment starts at ``origin``."""
 
-    def __init__(self, plan: Plan, origin: Nanos, programs: Programs) -> None:
+    def __init__(self, plan: Plan, startup: Nanos, origin: Nanos, programs: Programs) -> None:
         self._plan = plan
+        self._startup = startup
         self._origin = origin
         self._programs = programs
         self._starts = {each.client: each.at_ms for each in plan.clients or () if isinstance(each, Program)}
@@ -78,11 +83,12 @@ class Runner:
         self.usage = StreamUsage()
         """The features that the streams of the plan and of the programs have used."""
         self._error: Exception | None = None
-        self._cluster: Served
+        self._cluster: Served | RealCluster
         self._streams: StreamDirectory
 
     def play(self, *, capture: bool) -> Run:
         """Run the plan. Raise the exception of a program, or ``ValueError`` if the plan cannot be played."""
+        build_servers(self._plan)
         usual = whatif()
         scenario = replace(
             usual,
@@ -111,9 +117,6 @@ class Runner:
         self, world: World, network: Network, history: History, setup: Setup, actions: tuple[Action, ...]
     ) -> Cluster:
         cluster = whatif().deploy(world, network, history, setup, actions)
-        self._cluster, self._streams = cast("Served", cluster), StreamDirectory(history)
-        for name in self._starts:
-            self._cluster.admit_program(name)
         # Unlike a built-in client, a program can notice a stale read.
         if (self._starts or setup.without) and isinstance(cluster, JetStreamCluster):
             weaken_servers(world, cluster, list_disabled_guarantees(setup), set(), self.usage.add_replica)
@@ -121,9 +124,17 @@ class Runner:
 
     @contextmanager
     def _start_experiment(self, world: World, history: History, cluster: Cluster, plan: Plan) -> Iterator[None]:
-        world.run_until(self._origin - CONNECTING_MS * MILLISECOND)
+        self._cluster, self._streams = cast("Served | RealCluster", cluster), StreamDirectory(history)
+        for name in self._starts:
+            self._cluster.admit_program(name)
+        world.run_until(self._startup - CONNECTING_MS * MILLISECOND)
+        for failure in history.of(Failed):  # nats-server exits if it rejects a setting.
+            raise BadPlanError(f"the experiment cannot start, because {failure.findings[0]}")
         if undone := cluster.undone():
             raise NotReadyError(undone[0])
+        if self._starts and isinstance(cluster, RealCluster):
+            world.process(self._watch_real_streams(world, cluster))
+        world.run_until(self._origin - CONNECTING_MS * MILLISECOND)
         if self._programs.coroutines:
             self._host_coroutines(world, history, plan)
         yield
@@ -135,9 +146,22 @@ class Runner:
         for added in (each for each in actions if isinstance(each, AddStream)):
             own = [each.config for each in consumers if each.stream == added.stream]
             self.usage.add_stream(stream_config_of(added), own)
+        if isinstance(self._cluster, RealCluster):
+            self._note_real_streams(self._cluster)
+            return
         for part in (self._cluster, *self._cluster.leaves.values()):
             for host in (host for broker in part.list_running_brokers() for host in list_stream_hosts(broker)):
                 self.usage.add_replica(host)
+
+    def _note_real_streams(self, cluster: RealCluster) -> None:
+        for stream in (each for held in cluster.monitor.streams.values() for each in held.values()):
+            self.usage.add_stream(stream.config, [each.config for each in stream.consumer_detail])
+
+    def _watch_real_streams(self, world: World, cluster: RealCluster) -> ProcessGenerator:
+        """Note the streams in each sample, because a program can delete its streams before the end."""
+        while True:
+            yield world.timeout(SimulatedFleet.sample_ns)
+            self._note_real_streams(cluster)
 
     def _run_process(self, name: str, world: World, _cluster: Cluster) -> ProcessGenerator:
         yield world.timeout((self._starts[name] - CONNECTING_MS) * MILLISECOND)
@@ -206,6 +230,15 @@ class Runner:
     def list_running_brokers(self) -> list[Broker]:
         """Return the broker of each server of the hub that is not down."""
         return self._cluster.list_running_brokers()
+
+
+def build_servers(plan: Plan) -> None:
+    """Build the releases of nats-server that a plan runs, unless they are cached. Raise ``ValueError`` on failure."""
+    if plan.setup is not None and plan.setup.real:
+        try:
+            build_programs(adapt_plan_to_simulated_time(plan)[0])
+        except BuildError as error:
+            raise ValueError(str(error)) from None
 
 
 def _check_kind(name: str, kind: str, *, is_right: bool) -> None:

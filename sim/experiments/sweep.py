@@ -19,6 +19,7 @@ from refjs.support.terminal import Progress
 from sim.experiments.experiment import Experiment
 from sim.experiments.inputs import check_count
 from sim.experiments.result import FIGURES, Result, build_table
+from sim.experiments.runner import build_servers
 from sim.scenarios.scenario import collect_garbage
 from sim.search.workers import open_workers
 
@@ -40,8 +41,8 @@ def sweep(
     """Run ``build(**combination)`` for every combination of ``parameters`` with every seed, and return one row each.
 
     A number of ``seeds`` stands for 1 to that number. A row has the parameters, the seed, the figures, each program's
-    return value, the values that ``columns`` takes from the result, and ``known_bugs``. An unknown value is
-    ``pandas.NA``. ``jobs`` is the number of processes, by default one per core.
+    return value, the values that ``columns`` takes from the result, ``known_bugs``, and the server in ``ran_on``. An
+    unknown value is ``pandas.NA``. ``jobs`` is the number of processes, by default one per core.
     """
     for name, values in parameters.items():
         given: object = values
@@ -73,11 +74,11 @@ def sweep(
 
 
 def _build_experiment(build: Callable[..., Experiment], combination: Mapping[str, object]) -> Experiment:
-    """Build an experiment and check its plan, so that a mistake shows before the first run."""
+    """Build an experiment and its server, so that a mistake and the build's progress show before the first run."""
     experiment: object = build(**combination)
     if not isinstance(experiment, Experiment):
         raise TypeError(f"the function of a sweep must return an Experiment, not {experiment!r:.60}")
-    experiment.plan()
+    build_servers(experiment.plan())
     return experiment
 
 
@@ -100,7 +101,8 @@ def _play_case(case: bytes) -> bytes:
         raise
     row = parameters | {"seed": seed}
     figures = {name: getattr(result, name) for name in FIGURES}
-    for part in (figures, result.returned, columns(result) if columns else {}, {"known_bugs": result.known_bugs}):
+    about = {"known_bugs": result.known_bugs, "ran_on": result.server}
+    for part in (figures, result.returned, columns(result) if columns else {}, about):
         for name in row.keys() & part.keys():
             raise ValueError(f"the table would have two columns named {name!r}; rename the parameter or the program")
         row |= part

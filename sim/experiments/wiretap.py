@@ -14,6 +14,7 @@ from refjs.core.wire.parser import Parser
 from refjs.explain_rules.ack_mistakes import parse_ack_subject
 from sim.clients.session import Caller, no_responders
 from sim.deployments.deployment import Served
+from sim.deployments.real.cluster import RealCluster
 from sim.histories.history import History
 from sim.histories.records import Acked, Completed, Delivered, Invoked, Outcome, Requested
 from sim.histories.refusals import INDEFINITE_ERRORS
@@ -56,7 +57,9 @@ class StreamDirectory:
 class Wiretap:
     """A connection of the program ``name``. It is the ``Line`` of ``caller``, and the ``Caller`` for the server."""
 
-    def __init__(self, cluster: Served, streams: StreamDirectory, caller: Caller, name: str, server: str) -> None:
+    def __init__(
+        self, cluster: Served | RealCluster, streams: StreamDirectory, caller: Caller, name: str, server: str
+    ) -> None:
         self.name = name
         self.server = server
         self._history = cluster.history

@@ -12,5 +12,5 @@ def test_standalone_server_is_not_taken_for_a_cluster_after_another_run() -> Non
     async def count_servers(servers: list[str]) -> int:
         return len(servers)
 
-    Experiment(1).stream().run()
-    assert Experiment(1).stream().coroutine(count_servers).run().returned == {"count_servers": 1}
+    Experiment(1, release="refjs").stream().run()
+    assert Experiment(1, release="refjs").stream().coroutine(count_servers).run().returned == {"count_servers": 1}

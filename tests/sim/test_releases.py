@@ -96,8 +96,8 @@ def test_source_loses_a_work_queue_over_a_silent_link_before_2_14(release: str, 
     assert any("never copied" in each for each in hub.known_bugs) == (copied == 0)
 
 
-@pytest.mark.long
-@pytest.mark.parametrize(("release", "loses"), [("2.12.8", True), ("2.15.4", False)])
+@pytest.mark.needs("go")
+@pytest.mark.parametrize(("release", "loses"), [("2.12.1", True), ("2.15.4", False)])
 def test_simulated_source_loses_a_work_queue_before_2_14(release: str, *, loses: bool) -> None:
     """The edge is cut off for longer than its connection survives."""
     experiment = Experiment(servers=1, release=release).leaf_node("shop", latency="30ms")

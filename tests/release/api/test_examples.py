@@ -10,6 +10,9 @@ from typing import Final
 
 import pytest
 
+from refjs.support.cache_folder import find_cache_folder
+from refjs.support.release_names import NEWEST
+from sim.nats_server.builder import build_server
 from tests.release.api.documented_programs import EXAMPLES, TEXT, Example
 from tests.support.manual import API_PAGE, read_pages, read_programs
 from tools.tidy import ROOT
@@ -40,6 +43,7 @@ PACKAGES: Final = (
 def marked(example: Example) -> object:
     """Return an example as a test parameter. Those that use nats-server take a minute, and a server never exits."""
     marks = [pytest.mark.peer, pytest.mark.slow] if "RealServer" in example.code else []
+    marks += [pytest.mark.needs("go")] if "Experiment" in example.code else []
     return pytest.param(example, id=example.name, marks=marks)
 
 
@@ -49,6 +53,9 @@ def test_example_prints_its_documented_output(example: Example, tmp_path: Path) 
     """Each program runs in its own directory without warnings, and prints the output that is shown below it."""
     command = [sys.executable, "-W", "error", "-c", example.code]
     environment = {"PYTHONPATH": str(ROOT), "MPLBACKEND": "agg", "HOME": str(tmp_path)}
+    if "Experiment" in example.code:  # Without PATH, the program cannot build its server.
+        build_server(NEWEST)
+        environment["XDG_CACHE_HOME"] = str(find_cache_folder().parent)
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
     complaints = PROGRESS.sub("", done.stderr)
     assert (complaints, done.stdout) == ("", done.stdout if example.output is None else example.output)

@@ -23,7 +23,7 @@ def build_edge(release: str = "2.15", **config: object) -> Experiment:
     return experiment.stream("EDGE", site="edge", **config).stream("HUB", sources="EDGE")
 
 
-@pytest.mark.long
+@pytest.mark.needs("go")
 def test_power_failure_30_s_after_an_fsync_loses_30_s_of_messages() -> None:
     """Three replicas do not replace an fsync, and `whatif` reports the same figures for the same history."""
     result = Experiment(duration=32).publish(4).consume().cut_power("all", at=29.9, lasting=1).run()
@@ -38,11 +38,13 @@ def test_power_failure_30_s_after_an_fsync_loses_30_s_of_messages() -> None:
 )
 def test_loss_depends_on_the_sync_interval_and_not_on_a_limit(options: dict[str, object], lost: int) -> None:
     """The messages that `max_msgs` removes are not lost, but those that the power failure rolls back are."""
-    experiment = Experiment(1, **options).stream(max_msgs=3).publish(1).cut_power("n1", at=9.5, lasting=1)
+    experiment = (
+        Experiment(1, release="refjs", **options).stream(max_msgs=3).publish(1).cut_power("n1", at=9.5, lasting=1)
+    )
     assert experiment.run().lost == lost
 
 
-@pytest.mark.long
+@pytest.mark.needs("go")
 def test_stall_spans_the_messages_that_a_publisher_abandons() -> None:
     """A publisher gives a message up after 30 s, but its stall lasts until the majority is back."""
     result = Experiment().publish(1).kill(["n1", "n2"], at=5, lasting=60).run()
@@ -54,7 +56,7 @@ def test_stall_spans_the_messages_that_a_publisher_abandons() -> None:
 def test_stall_without_an_end_is_unknown() -> None:
     """The publisher never gets another acknowledgement, even if the fault hit its very first message."""
     for at in (0, 3):
-        result = Experiment(1, duration=5).publish(1).pause("n1", at=at, lasting=100).run()
+        result = Experiment(1, release="refjs", duration=5).publish(1).pause("n1", at=at, lasting=100).run()
         assert (result.stall_seconds, result.recovery_seconds, result.latency_p99_ms) == (UNKNOWN,) * 3
         assert result.publishes.latency_ms.isna().sum() == result.unanswered + result.refused == 1
 
@@ -68,15 +70,17 @@ def test_history_without_the_final_contents_has_an_unknown_loss() -> None:
 
 def test_full_stream_refuses_and_slow_worker_misses_messages() -> None:
     """A refusal, a missed message and a backlog are three different figures, and none of them is a loss."""
-    full = Experiment(1, duration=10).stream(max_msgs=4, discard="new").publish(1).run()
-    slow = Experiment(1, duration=10, settle=1).stream(max_msgs=3).publish(1).consume(handler=100).run()
+    full = Experiment(1, release="refjs", duration=10).stream(max_msgs=4, discard="new").publish(1).run()
+    slow = (
+        Experiment(1, release="refjs", duration=10, settle=1).stream(max_msgs=3).publish(1).consume(handler=100).run()
+    )
     assert (full.acknowledged, full.refused, full.lost) == (4, 6, 0)
     assert (slow.lost, slow.missed, slow.backlog, slow.end_to_end_p50_seconds) == (0, 6, 3, UNKNOWN)
 
 
 def test_work_queue_and_filter_lose_and_miss_nothing() -> None:
     """An ack removes a message from a work queue, and a consumer misses nothing that its filter excludes."""
-    experiment = Experiment(1, duration=5).stream("Q", "q.*", retention="workqueue")
+    experiment = Experiment(1, release="refjs", duration=5).stream("Q", "q.*", retention="workqueue")
     result = experiment.publish(2, subject="q.a").publish(1, subject="q.b").consume(filter_subjects=["q.a"]).run()
     assert (result.acknowledged, len(result.deliveries)) == (15, 10)
     assert (result.lost, result.missed, result.backlog, result.consumer_stall_seconds) == (0, 0, 0, 0)
@@ -84,7 +88,7 @@ def test_work_queue_and_filter_lose_and_miss_nothing() -> None:
 
 def test_crashed_worker_causes_one_repeat_after_ack_wait() -> None:
     """The message returns after `ack_wait`, which is the longest time from a publish to an ack."""
-    experiment = Experiment(1, duration=10).publish(1).consume(handler=0.5, ack_wait=7)
+    experiment = Experiment(1, release="refjs", duration=10).publish(1).consume(handler=0.5, ack_wait=7)
     result = experiment.crash("w1", at=2.25, lasting=2).run()
     assert (result.duplicates, result.missed) == (1, 0)
     assert result.end_to_end_p99_seconds == pytest.approx(8, abs=0.6)
@@ -98,7 +102,7 @@ def test_handler_times_follow_their_distribution() -> None:
 
     def count_repeats(handler: object, ack_wait: float) -> int:
         return (
-            Experiment(1, duration=20)
+            Experiment(1, release="refjs", duration=20)
             .publish(1)
             .consume(workers=9, handler=handler, ack_wait=ack_wait)
             .run()
@@ -109,7 +113,7 @@ def test_handler_times_follow_their_distribution() -> None:
         assert count_repeats(handler, 1) > count_repeats(handler, 10) == 0
 
 
-@pytest.mark.long
+@pytest.mark.needs("go")
 def test_edge_loses_what_expires_while_it_is_offline() -> None:
     """Of 100 s without a link, the edge keeps the last 40. The hub then catches up, and has no backlog."""
     kept, expired = (build_edge(max_age=age).publish(1).cut_off("edge", at=10, lasting=100).run() for age in (0, 40))
@@ -118,7 +122,7 @@ def test_edge_loses_what_expires_while_it_is_offline() -> None:
     assert expired.lost == pytest.approx(60 + expired.recovery_seconds, abs=3)
 
 
-@pytest.mark.long
+@pytest.mark.needs("go")
 def test_hub_loses_a_work_queue_on_a_silent_link_only_before_2_14() -> None:
     """The old release removes each message when it sends it, and the result names that bug."""
     old, new = (
@@ -126,13 +130,13 @@ def test_hub_loses_a_work_queue_on_a_silent_link_only_before_2_14() -> None:
         .publish(50, at=5.1, count=100)
         .cut_off("edge", at=5, lasting=600)
         .run()
-        for release in ("2.12.8", "2.15")
+        for release in ("2.12.1", "2.15")
     )
     assert (old.lost, new.lost, new.backlog) == (100, 0, 0)
     assert ["removes each message when it sends it" in repr(each) for each in (old, new)] == [True, False]
 
 
-@pytest.mark.long
+@pytest.mark.needs("go")
 def test_memory_stream_is_lost_if_all_its_servers_restart() -> None:
     """A kill that a file stream survives empties a memory stream."""
     for storage, lost in (("file", 0), ("memory", 5)):
@@ -141,12 +145,17 @@ def test_memory_stream_is_lost_if_all_its_servers_restart() -> None:
 
 def test_copy_that_is_still_behind_has_a_backlog_and_no_loss() -> None:
     """The run ends before the hub has caught up, so the time to recover is unknown."""
-    experiment = Experiment(1, duration=20, settle=0).leaf_node("edge").stream("E", site="edge").stream("H", mirror="E")
+    experiment = (
+        Experiment(1, release="refjs", duration=20, settle=0)
+        .leaf_node("edge")
+        .stream("E", site="edge")
+        .stream("H", mirror="E")
+    )
     result = experiment.publish(1).cut_off("edge", at=9.5, lasting=100).run()
     assert (result.lost, result.backlog, result.recovery_seconds) == (0, 10, UNKNOWN)
 
 
-@pytest.mark.long
+@pytest.mark.needs("go")
 def test_cluster_survives_the_loss_of_only_its_smaller_region() -> None:
     """The link's latency shows in the publishes of the far region."""
 
@@ -159,6 +168,7 @@ def test_cluster_survives_the_loss_of_only_its_smaller_region() -> None:
     assert west.publishes.latency_ms.iloc[0] > 80
 
 
+@pytest.mark.needs("go")
 def test_plan_of_an_experiment_replays_from_its_file() -> None:
     """An experiment is only a plan: its YAML gives the same history."""
     result = Experiment(1, duration=5).publish(2).consume(handler=LogNormal(0.1, 1)).kill(at=2, lasting=1).run(7)
@@ -169,7 +179,7 @@ def test_plan_of_an_experiment_replays_from_its_file() -> None:
 @pytest.mark.parametrize(("config", "lost"), [({"max_age": 3_600}, 1), ({"max_msgs": 100}, 1), ({"max_msgs": 2}, 0)])
 def test_limit_excuses_only_the_messages_that_it_can_have_removed(config: dict[str, object], lost: int) -> None:
     """The second of five messages is missing at the end, although its sequence was never given out again."""
-    history = Experiment(1, duration=5).stream(**config).publish(1).run().run.history
+    history = Experiment(1, release="refjs", duration=5).stream(**config).publish(1).run().run.history
     history.records[:] = [
         replace(each, messages=tuple(pair for pair in each.messages if pair[0] != 2))
         if type(each) is Observed
@@ -179,6 +189,7 @@ def test_limit_excuses_only_the_messages_that_it_can_have_removed(config: dict[s
     assert measure(history).lost == lost
 
 
+@pytest.mark.needs("go")
 def test_publisher_at_an_edge_stalls_if_its_stream_is_at_the_hub() -> None:
     """Only a stream on the leaf node keeps the edge working."""
     experiment = Experiment(1).leaf_node("edge").stream().publish(1, site="edge").cut_off("edge", at=3, lasting=20)

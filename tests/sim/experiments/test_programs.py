@@ -14,8 +14,11 @@ from sim.scenarios.whatif import whatif
 
 type Steps = Generator[Any, Any, object]
 
+RELEASES = ["refjs", pytest.param("2.15", marks=pytest.mark.needs("go"))]
 
-def test_process_uses_the_server_and_returns_a_value() -> None:
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_process_uses_the_server_and_returns_a_value(release: str) -> None:
     """Each request of the client works, a refusal is raised in the process, and the traffic is recorded."""
 
     def shop(client: Client) -> Steps:
@@ -33,7 +36,7 @@ def test_process_uses_the_server_and_returns_a_value() -> None:
         state, last = (yield client.state("ORDERS")), (yield client.last("ORDERS", "orders.a"))
         return [ack.seq for ack in acks], again.duplicate, len(messages), state.messages, last, round(client.seconds)
 
-    result = Experiment(1).stream().consumer().process(shop).run()
+    result = Experiment(1, release=release).stream().consumer().process(shop).run()
     assert result.returned == {"shop": ([1, 2], True, 2, 2, (2, "jam"), 3)}
     assert (result.acknowledged, result.refused, result.lost, result.missed, result.duplicates) == (2, 1, 0, 0, 0)
     assert result.end_to_end_p99_seconds == pytest.approx(1, abs=0.1)
@@ -48,7 +51,7 @@ def test_lost_messages_are_counted_although_their_payloads_are_equal() -> None:
                 yield client.publish("orders.a", "same")
             yield client.sleep(1)
 
-    result = Experiment(1).stream().process(shop).cut_power("n1", at=4.5, lasting=0.1).run()
+    result = Experiment(1, release="refjs").stream().process(shop).cut_power("n1", at=4.5, lasting=0.1).run()
     assert (result.lost, result.stored_twice) == (5, 0)
 
 
@@ -60,7 +63,8 @@ async def publish_ten(servers: list[str]) -> int:
 
 
 @pytest.mark.long
-def test_coroutines_return_values_and_count_in_the_figures() -> None:
+@pytest.mark.parametrize("release", RELEASES)
+def test_coroutines_return_values_and_count_in_the_figures(release: str) -> None:
     """A worker that runs until it is cancelled keeps its value, and one that ignores the end has an unknown one."""
 
     async def worker(servers: list[str]) -> int:
@@ -74,7 +78,7 @@ def test_coroutines_return_values_and_count_in_the_figures() -> None:
                         await (message.nak() if handled == 1 else message.ack())
         return handled
 
-    experiment = Experiment(1, duration=5).coroutine(publish_ten).coroutine(worker, at=1)
+    experiment = Experiment(1, release=release, duration=5).coroutine(publish_ten).coroutine(worker, at=1)
     result = experiment.coroutine(lambda _servers: asyncio.Event().wait(), name="idle").run()
     assert result.returned == {"publish_ten": 10, "worker": 11, "idle": UNKNOWN}
     assert (result.acknowledged, result.duplicates, result.missed, result.lost) == (10, 1, 0, 0)
@@ -82,7 +86,8 @@ def test_coroutines_return_values_and_count_in_the_figures() -> None:
 
 
 @pytest.mark.long
-def test_coroutine_runs_at_its_site_and_restarts_after_a_crash() -> None:
+@pytest.mark.parametrize("release", RELEASES)
+def test_coroutine_runs_at_its_site_and_restarts_after_a_crash(release: str) -> None:
     """At an edge that is cut off, the coroutine reaches its leaf node. Its second life gives the value."""
     lives: list[None] = []
 
@@ -92,7 +97,7 @@ def test_coroutine_runs_at_its_site_and_restarts_after_a_crash() -> None:
         await asyncio.sleep(3)
         return len(lives), (await js.publish("orders.new", b"tea")).seq
 
-    experiment = Experiment(1).leaf_node("shop").stream(site="shop").coroutine(till, site="shop")
+    experiment = Experiment(1, release=release).leaf_node("shop").stream(site="shop").coroutine(till, site="shop")
     assert experiment.cut_off("shop", at=0, lasting=20).crash("till", at=1, lasting=1).run().returned == {
         "till": (2, 1)
     }
@@ -104,7 +109,7 @@ def test_experiment_runs_inside_a_task_as_in_a_notebook() -> None:
 
     async def cell() -> object:
         task = asyncio.current_task()
-        returned = Experiment(1, duration=1).coroutine(publish_ten).run().returned
+        returned = Experiment(1, release="refjs", duration=1).coroutine(publish_ten).run().returned
         assert asyncio.current_task() is task
         return returned
 
@@ -124,20 +129,20 @@ def test_exception_of_a_program_reaches_the_caller() -> None:
         raise KeyError("coroutine")
 
     for experiment, name in (
-        (Experiment(1).process(process), "process"),
-        (Experiment(1).coroutine(coroutine), "coroutine"),
-        (Experiment(1).coroutine(coroutine).process(process), "process"),
+        (Experiment(1, release="refjs").process(process), "process"),
+        (Experiment(1, release="refjs").coroutine(coroutine), "coroutine"),
+        (Experiment(1, release="refjs").coroutine(coroutine).process(process), "process"),
     ):
         with pytest.raises(KeyError, match=name):
             experiment.run()
     with pytest.raises(TypeError, match="must return a generator"):
-        Experiment(1).process(lambda _client: None).run()
+        Experiment(1, release="refjs").process(lambda _client: None).run()
 
 
 def test_plan_without_the_code_of_its_program_is_refused() -> None:
     """A replay would otherwise pass without the workload."""
     with pytest.raises(BadPlanError, match="lacks the code of the program publish_ten"):
-        run(whatif(), 1, Experiment(1).coroutine(publish_ten).plan())
+        run(whatif(), 1, Experiment(1, release="refjs").coroutine(publish_ten).plan())
 
 
 def test_rollup_and_subject_limit_are_no_loss() -> None:
@@ -149,5 +154,5 @@ def test_rollup_and_subject_limit_are_no_loss() -> None:
         yield client.publish("orders.b", "same", {"Nats-Rollup": "sub"})
         return (yield client.state("ORDERS")).messages
 
-    result = Experiment(1).stream(max_msgs_per_subject=2, allow_rollup_hdrs=True).process(writer).run()
+    result = Experiment(1, release="refjs").stream(max_msgs_per_subject=2, allow_rollup_hdrs=True).process(writer).run()
     assert (result.returned["writer"], result.lost) == (3, 0)
