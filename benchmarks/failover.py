@@ -4,16 +4,13 @@ Three servers on this machine keep one stream, and a client publishes all the ti
 (SIGKILL); the clock runs until the new leader announces itself, and until a publish that was sent since is
 acknowledged.  Then the dead one comes back, and all begins again.
 
-The simulator is asked the same.  How long a server takes over an event it cannot know: so much that a publish to an
-idle cluster takes as long as it was measured to.  The figures go to the notebook ``13_predicted_and_measured``, and as
-a table into ``docs/evidence/benchmarks.md``.
+refjs also runs in the simulator. Its servers then get the processing time with which a publish to an idle cluster takes
+as long as it was measured to. The figures go into a table in ``docs/evidence/benchmarks.md``.
 """
 
 import argparse
 import asyncio
-import json
 import os
-import platform
 from collections.abc import Callable
 from datetime import UTC, datetime
 from statistics import mean, median, quantiles
@@ -34,7 +31,6 @@ from refjs.testing.cluster import ClusterProcesses
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 
 KINDS: Final[dict[str, Callable[..., ServerProcess]]] = {"refjs": RefjsServer, "nats-server": RealServer}
-TARGET: Final = ROOT / "notebooks" / "failover.json"
 PAGE: Final = ROOT / "docs" / "evidence" / "benchmarks.md"
 _SUBJECT: Final = "orders"
 _ELECTED: Final = "$JS.EVENT.ADVISORY.STREAM.LEADER_ELECTED.ORDERS"
@@ -43,7 +39,7 @@ _TICK_SECONDS: Final = 0.01
 """How often something is published meanwhile."""
 _STORED: Final = 20
 _HEAD: Final = """Measured on {date} on {cores} cores, with a load average of {load:.0f}. Each real server had
-{count} kills of each kind, and the simulator had {simulated}. The times are in seconds after the leader's SIGKILL.
+{count} kills of each kind, and simulated refjs had {simulated}. The times are in seconds after the leader's SIGKILL.
 
 | | | least | a quarter | median | three quarters | worst |
 | --- | --- | ---: | ---: | ---: | ---: | ---: |
@@ -122,12 +118,8 @@ async def _wait_for_stable_leader(client: Client) -> str:
     raise TimeoutError("the cluster does not come to rest")
 
 
-def predict(kind: str, kills: int, idle: float) -> Times:
-    """Return how long simulated failovers take, each in a cluster of its own.
-
-    refjs takes the end of a server's connections for its end; nats-server's groups wait for its heartbeats in vain.
-    """
-    noticed = kind == "refjs"
+def predict(kills: int, idle: float) -> Times:
+    """Return how long simulated failovers of refjs take, each in a cluster of its own."""
     work = _calibrated(idle)
     times: Times = {"elected": [], "acknowledged": []}
     for seed in range(1, kills + 1):
@@ -136,7 +128,7 @@ def predict(kind: str, kills: int, idle: float) -> Times:
         crowd.run(2)
         crowd.set_event_processing_time(work)
         _simulated_store(crowd)  # The real client publishes until the kill, which restarts the election timers.
-        elected, acknowledged = _fail_over(crowd, noticed=noticed)
+        elected, acknowledged = _fail_over(crowd)
         times["elected"].append(round(elected, 3))
         times["acknowledged"].append(round(acknowledged, 3))
     return times
@@ -169,12 +161,12 @@ def _surviving_server(crowd: LargeCluster) -> str:
     return next(name for name in crowd.names if name not in leaders)
 
 
-def _fail_over(crowd: LargeCluster, *, noticed: bool) -> tuple[float, float]:
+def _fail_over(crowd: LargeCluster) -> tuple[float, float]:
     """Kill the stream's leader; return the seconds until there is another, and until a publish is acknowledged."""
     (group, leader) = next((group, leader) for group, leader in crowd.leaders_by_group().items() if group != META)
     other = _surviving_server(crowd)
     killed, answers, elected = crowd.world.now, crowd.answers, 0.0
-    crowd.kill_server(leader, noticed=noticed)
+    crowd.kill_server(leader)
     while crowd.answers == answers:
         crowd.machines[other].send_request("s.0", b"x")
         crowd.run(_TICK_SECONDS)
@@ -188,7 +180,7 @@ def table(record: dict[str, dict[str, Times]]) -> str:
     rows = []
     for kind in KINDS:
         for event, words in (("elected", "a new leader"), ("acknowledged", "the next acknowledged publish")):
-            for how in ("measured", "simulated"):
+            for how in (each for each in record if kind in record[each]):
                 times = record[how][kind][event]
                 figures = " | ".join(f"{figure:.3f}" for figure in (min(times), *quantiles(times, n=4), max(times)))
                 rows.append(f"| {kind}: until {words} | {how} | {figures} |\n")
@@ -196,22 +188,15 @@ def table(record: dict[str, dict[str, Times]]) -> str:
 
 
 def main() -> None:
-    """Measure both kinds in turn, simulate them, and keep the figures."""
+    """Measure both kinds in turn, simulate refjs, and keep the figures."""
     parser = argparse.ArgumentParser(prog="python -m benchmarks.failover", description=__doc__)
     parser.add_argument("--kills", type=int, default=20, help="how many for each kind of server (default 20)")
     parser.add_argument("--simulated", type=int, default=100, help="how many simulated ones (default 100)")
     arguments = parser.parse_args()
     load = os.getloadavg()[0]
     measured = {kind: asyncio.run(measure(kind, arguments.kills)) for kind in KINDS}
-    simulated = {kind: predict(kind, arguments.simulated, median(measured[kind]["idle"])) for kind in KINDS}
+    simulated = {"refjs": predict(arguments.simulated, median(measured["refjs"]["idle"]))}
     date = datetime.now(UTC).date().isoformat()
-    record = {
-        "date": date,
-        "python": platform.python_version(),
-        "seconds": {kind: times["elected"] for kind, times in measured.items()},
-        "acknowledged": {kind: times["acknowledged"] for kind, times in measured.items()},
-    }
-    TARGET.write_text(json.dumps(record, indent=1) + "\n", encoding="utf-8")
     head = _HEAD.format(
         date=date, count=arguments.kills, simulated=arguments.simulated, cores=os.cpu_count(), load=load
     )

@@ -160,9 +160,9 @@ class LargeCluster:
             self.run(0.01)
             assert self.world.now < until, f"stream {number} was not created in time"
 
-    def kill_server(self, name: str, *, noticed: bool = True) -> None:
-        """Kill a server. If ``noticed`` is true, the other servers see its connections close."""
+    def kill_server(self, name: str) -> None:
+        """Kill a server. The other servers see its connections close."""
         self.servers[name].kill()
         for other in self.names:
-            if other != name and noticed:
+            if other != name:
                 self._pipes[name, other].send(Arrival(self.servers[other], PeerLost(ServerId(name))))

@@ -88,6 +88,7 @@ def test_design_question_takes_at_most_25_lines(number: str) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.needs("go")
 @pytest.mark.parametrize("path", PATHS, ids=lambda path: path.stem)
 def test_other_parameters_lead_to_the_expected_conclusion(path: Path, tmp_path: Path) -> None:
     """With its second set of parameters, a notebook runs and reaches the conclusion that they call for."""

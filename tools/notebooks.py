@@ -52,10 +52,9 @@ OTHER: Final[dict[str, tuple[dict[str, object], str]]] = {
     ),
     "08": ({"CLIENTS": 2, "INCREMENTS": 5, "THINK_MS": 1, "PAUSE_MS": 5000, "SEED": 2}, "No two increments overlapped"),
     "09": ({"MEDIAN_S": 1, "P99_S": 2, "ACK_WAITS_S": (1, 8)}, "`ack_wait` must be 8 s"),
-    "10": ({"OFFLINE_H": 1}, "every sale with: no limit; max_age 4h; work queue; work queue of 100"),
+    "10": ({"OFFLINE_H": 0.1}, "every sale with: no limit; max_age 20m; work queue; work queue of 100"),
     "11": ({"RATE": 5, "PUBLISH_FOR_S": 20, "HANDLER_S": 0.1, "MAX_MSGS": 50}, "The worker missed nothing"),
     "12": ({"RELEASE": "refjs", "WAN_LATENCY": "5ms", "OUTAGE_S": 25, "SEEDS": 1}, "for the whole outage: west."),
-    "13": ({"RUNS": 30, "SEED": 100}, "within the sampling error. For refjs"),
     "14": ({"FILE": "../examples/applications/not_idempotent.py", "SEEDS": 30}, "was charged 2 times"),
     "15": ({"FINDING": "bit_flips", "SEEDS": 6}, "`bit_flips`, refjs: 0 of 6 runs lost"),
 }
