@@ -23,7 +23,7 @@ PARTS: Final = {
     "findings": ("tests/search",),
     "models": ("tests/models",),
     "mutants": ("tests/sim/mutants",),
-    "sim-tools": ("tests/sim/app", "tests/sim/real", "tests/sim/whatif"),
+    "sim-tools": ("tests/sim/app", "tests/sim/nats_server", "tests/sim/real", "tests/sim/whatif"),
     "sim": ("tests/sim",),
     "clients": ("tests/conform_client",),
     "conform": ("tests/conform",),

@@ -1,0 +1,39 @@
+"""An exploration finds a bug of nats-server without a written plan, and the gallery shows the published ones."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from refjs.cli.main import main
+from sim.plans.plan import load_plan
+from sim.scenarios.findings import Finding
+from sim.scenarios.real_gallery import REAL_FINDINGS, show_on_real_releases
+from sim.search.exploration import search
+
+pytestmark = pytest.mark.needs("go")
+
+
+def test_finding_is_a_smaller_plan_that_replays_with_its_logs(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Every second generated plan fails on 2.10.22. The test shortens the time for shrinking."""
+    monkeypatch.setattr(search, "SHRINK_SECONDS", 3.0)
+    words = ["sim", "explore", "--real", "--release", "2.10.22", "--runs", "4", "--seed", "1022", "--jobs", "1"]
+    assert main([*words, "--out", str(tmp_path), "--json"]) == 1
+    finding = json.loads(capsys.readouterr().out.splitlines()[0])
+    plan = Path(finding["plan"])
+    assert (finding["server"], plan.parent.name) == ("nats-server 2.10.22", finding["harm"])
+    assert "Version:  2.10.22" in plan.with_name("n1.log").read_text()
+    assert "refjs sim replay plan.yaml" in plan.with_name("report.md").read_text()
+    assert load_plan(plan).came_to is not None
+    assert main(["sim", "replay", str(plan)]) == 0
+    assert "The history is identical" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("finding", REAL_FINDINGS, ids=lambda each: each.name)
+def test_gallery_shows_a_published_bug_on_its_release_and_not_on_refjs(finding: Finding) -> None:
+    """The violation has the wording that the imitation of the bug gives."""
+    shown = show_on_real_releases(finding)
+    assert shown.as_expected
+    assert (shown.historic.server, shown.safe.server) == (f"nats-server {shown.finding.profile.release}", "refjs")
