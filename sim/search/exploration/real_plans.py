@@ -45,6 +45,8 @@ _RECOVERY_MS: Final = 50_000
 """The time for two elections of the meta leader, two of a stream's leader, and the clients' retries."""
 _FORMED_MS: Final = 3_000
 """The time by which a new cluster has usually elected its meta leader."""
+_STOP_MS: Final = 400
+"""The length of a clean stop, before it is stretched."""
 _ODDS: Final = 0.3
 """The probability that a plan uses a setting from the field tables."""
 _DURATIONS: Final = ("ack_wait", "priority_timeout", "backoff")
@@ -116,14 +118,13 @@ def _generate_plan(rng: Rng, profile: ReleaseBehaviour, disks: _Disks, upgrade_t
 
 def _generate_damage(rng: Rng, scope: Scope) -> list[f.Fault]:
     """Return damage to one server. Often a clean stop precedes it, after which the Raft log cannot repair a stream."""
-    kinds: tuple[type[f.Fault], ...] = f.BitFlips, f.BitFlips, f.BitFlips, f.LostDisk
-    server = pick_one(rng, scope.servers)
-    stop, damage = (
-        generate_fault_or_action(rng, each, scope, target=server) for each in (f.LameDuck, pick_one(rng, kinds))
-    )
-    early, late = sorted((stop.at_ms, damage.at_ms))
-    stop = replace(stop, at_ms=early, lasting_ms=(late - early) // 2)
-    return [stop, replace(damage, at_ms=late)] if rng.below(3) else [damage]
+    server, middle = pick_one(rng, scope.servers), (scope.from_ms + scope.until_ms) // 2
+    stop = f.LameDuck(rng.between((scope.from_ms + middle) // 2, middle), _STOP_MS, server, _STOP_MS // 2)
+    at_ms, down_ms = rng.between(middle + _STOP_MS, max(middle + _STOP_MS, scope.until_ms - 1)), rng.between(50, 500)
+    files = pick_one(rng, (f.FileClass.STREAMS, f.FileClass.STREAMS, *f.FileClass))
+    flips = f.BitFlips(at_ms, down_ms, server, files, rng.between(1, 3), last=not rng.below(6))
+    damage = flips if rng.below(5) else f.LostDisk(at_ms, down_ms, server)
+    return [stop, damage] if rng.below(4) else [damage]
 
 
 def _can_be_judged(fault: f.Fault) -> bool:
