@@ -100,6 +100,8 @@ class Workload:
         self._administrator = Administrator(app, ADMINISTRATOR)
         self._clients: dict[str, list[Client]] = {}
         self._awaited = {_name_created_by_action(action) for action in actions} - {""}
+        self._queued: list[str] = []
+        """The streams and consumers whose creation has been requested."""
         self._waiting: dict[str, list[Callable[[], None]]] = {}
         self._configs: dict[str, dict[str, object]] = {}
         self._vector_clients: deque[VectorClient | TracePlayer | BackupClient | ConcurrentAdmin | Surveyor] = deque()
@@ -153,7 +155,9 @@ class Workload:
             case Purge() | Update() | DeleteMessages() | RemovePeer():
                 self._run_when_created(action.stream, partial(self._run_admin_action, action))
             case UpdateConsumer() | PauseConsumer() | Delete():
-                needed = f"{action.stream}/{action.consumer}".rstrip("/")
+                # A stream that is deleted before its consumers exist would leave their creation failing for ever.
+                queued = [name for name in self._queued if name.startswith(f"{action.stream}/")]
+                needed = f"{action.stream}/{action.consumer}" if action.consumer else [action.stream, *queued][-1]
                 self._run_when_created(needed, partial(self._run_admin_action, action))
             case Crash():
                 self._crash_and_restart_client(action)
@@ -308,6 +312,7 @@ class Workload:
 
     def _queue_setup_request(self, subject: str, request: dict[str, object], added: str) -> None:
         body = msgspec.json.encode(request)
+        self._queued.append(added)
         self._administrator.queue_api_request(
             f"$JS.API.{subject}", body, partial(self._run_actions_awaiting_creation, added)
         )

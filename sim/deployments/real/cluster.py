@@ -30,6 +30,7 @@ from sim.world.scheduler import Line
 from sim.world.settings import AccountSettings, Settings
 
 _REPLICAS_MAX: Final = 5
+_NO_PEERS: Final = "no suitable peers"
 
 
 @final
@@ -105,8 +106,15 @@ class RealCluster:
         self.workload.stop_publishers()
 
     def undone(self) -> list[str]:
-        """Describe the create and update requests that never succeeded."""
-        return self.workload.describe_unfinished_setup()
+        """Describe the create and update requests that never succeeded.
+
+        A server may give up JetStream if its files are damaged. A stream that needs it then only gets a note.
+        """
+        undone = self.workload.describe_unfinished_setup()
+        if undone and _NO_PEERS in undone[0] and any(host.files.is_damaged for host in self._fleet.all.values()):
+            self._notes.append(f"after files were corrupted, {undone[0]}")
+            return []
+        return undone
 
     def unseed(self) -> int:
         """Return 0, because real servers do not show their random numbers."""

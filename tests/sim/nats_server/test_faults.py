@@ -15,7 +15,7 @@ from refjs.support.release_names import NEWEST
 from sim import faults as f
 from sim.checkers.verdict import Kind
 from sim.histories.records import Completed, Failed, Invoked, Mark, Marked
-from sim.plans.actions import AddStream, Publish
+from sim.plans.actions import AddConsumer, AddStream, Delete, Publish
 from sim.plans.plan import Plan
 from sim.plans.server_choice import ServerChoice
 from sim.scenarios.registry import SCENARIOS
@@ -146,6 +146,20 @@ def test_server_that_starts_as_the_run_ends_does_not_hang() -> None:
     clients, setup = (AddStream(0, replicas=1),), Setup(1, real=True)
     played = run(SCENARIOS["fuzz"], 1, Plan(9_999, 10_000, (f.Kill(5_000, 60_000),), clients, setup))
     assert not any(played.history.of(Failed))
+
+
+def test_stream_is_deleted_only_after_its_queued_consumer_exists() -> None:
+    """A slow first election delays all requests, which must not make the plan impossible."""
+    assert list_violations(play(clients=(AddStream(0), AddConsumer(0), Delete(1)))) == {}
+
+
+def test_stream_that_needs_a_server_with_damaged_metadata_gets_only_a_note() -> None:
+    """That server refuses to start, which loses nothing. After their restart, its peers no longer know it."""
+    damage = f.LameDuck(6_000, 1_000, "n1", 500), f.BitFlips(8_000, 500, "n1", f.FileClass.META, 8)
+    restarts = (f.Kill(10_000, 500, each) for each in ("n2", "n3"))
+    played = play(*damage, *restarts, clients=(AddStream(0, "OLD", 1), AddStream(12_000)))
+    assert "clients" not in list_violations(played)
+    assert any("no suitable peers" in each for each in played.notes)
 
 
 def test_standalone_server_keeps_its_messages_across_a_kill() -> None:
