@@ -21,8 +21,9 @@ _NOTES: Final = """
 The column *2.15* shows whether the plan still fails in the same way under the profile of that release, with the same
 `sync_interval`. A profile imitates only the behaviour that bug reports, documentation and maintainers describe. If
 those sources describe only a bug's effect, its cause is inferred. The profiles are in `sim/deployments/profiles.py`,
-`sim/deployments/faulty_replicas.py` and `sim/deployments/faulty_logs.py`. These plans run only in the simulator;
-[Findings](../study-failures/findings.md#published-failures) has plans for real releases.
+`sim/deployments/faulty_replicas.py` and `sim/deployments/faulty_logs.py`.
+`refjs sim gallery --real` shows `power_failure`, `bit_flips` and `processes_only` on the releases themselves, and
+[Findings](../study-failures/findings.md#published-failures) has more plans for them.
 
 ## Differences from the published reports
 

@@ -1,4 +1,4 @@
-"""Shows published bugs on nats-server itself. An exploration has found and shrunk each plan in ``real_bugs``."""
+"""Shows published bugs on nats-server itself. The plans in ``real_bugs`` are reduced from findings of explorations."""
 
 from dataclasses import replace
 from pathlib import Path
@@ -27,7 +27,7 @@ def show_on_real_releases(finding: Finding) -> Reproduction:
     plan = load_plan(_FOLDER / f"{finding.name}.yaml")
     assert plan.setup is not None, "each plan names its release"
     assert plan.known_failure is not None, "each plan says what it shows"
-    finding = replace(finding, story=plan.known_failure.title, profile=build_profile(plan.setup.release))
+    finding = replace(finding, story=plan.known_failure.title, says="", profile=build_profile(plan.setup.release))
     newest, safe = ServerChoice(NEWEST).apply(plan), ServerChoice(REFJS).apply(plan)
     safe = structs.replace(safe, setup=structs.replace(safe.setup or Setup(), sync_interval=""))  # refjs's default
     return Reproduction(finding, _play_until_shown(finding, plan), _play_until_shown(finding, newest), _play(safe, 0))

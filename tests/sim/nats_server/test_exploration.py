@@ -33,7 +33,7 @@ def test_finding_is_a_smaller_plan_that_replays_with_its_logs(
 
 @pytest.mark.parametrize("finding", REAL_FINDINGS, ids=lambda each: each.name)
 def test_gallery_shows_a_published_bug_on_its_release_and_not_on_refjs(finding: Finding) -> None:
-    """The violation has the wording that the imitation of the bug gives."""
+    """Each violates the property that the imitation of the bug violates."""
     shown = show_on_real_releases(finding)
     assert shown.as_expected
     assert (shown.historic.server, shown.safe.server) == (f"nats-server {shown.finding.profile.release}", "refjs")
