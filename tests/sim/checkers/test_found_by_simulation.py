@@ -1,10 +1,12 @@
 """Regression tests for bugs that simulated runs have found, each reduced to a minimal sequence of events."""
 
+from dataclasses import replace
 from itertools import groupby
 from pathlib import Path
 from typing import final
 
 import pytest
+from simpy.events import ProcessGenerator
 
 from refjs.core.raft.state import Role
 from refjs.core.types.units import SECOND, ServerId
@@ -12,6 +14,7 @@ from sim.checkers.catalogue import check_history
 from sim.checkers.evidence import collect
 from sim.checkers.verdict import Kind
 from sim.commands.plan_commands import run_plan
+from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.deployments.raft_observer import RaftObserver, Seen
 from sim.faults import (
     Bridge,
@@ -36,6 +39,7 @@ from sim.histories.records import Action, Completed, Logged, Outcome, Requested
 from sim.plans.actions import (
     AddConsumer,
     AddStream,
+    Backup,
     DeleteMessages,
     PauseConsumer,
     Publish,
@@ -48,7 +52,7 @@ from sim.plans.plan import Plan, load_plan
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.run_checks import check_run
 from sim.scenarios.scenario import run
-from sim.world.setup import Setup
+from sim.world.setup import ALL_SIZES, Setup
 from sim.world.world import World
 from tests.sim.histories import history, led
 from tests.support.raft_net import NAMES, Net
@@ -328,3 +332,21 @@ def test_purge_that_waits_out_an_outage_removes_no_later_message(seed: int) -> N
     (purge,) = (each.operation for each in done.history.of(Requested) if each.action is Action.PURGE)
     assert [each.attempts > 1 for each in done.history.of(Completed) if each.operation == purge] == [True]
     assert done.result.kind is Kind.OK
+
+
+@pytest.mark.req("CLU-REC-012")
+def test_restored_consumer_of_a_memory_stream_is_on_disk_at_every_step() -> None:
+    """Found by ``fuzz`` with seed 2: the restart log got the consumer only when the stream was adopted."""
+
+    def audit(world: World, cluster: JetStreamCluster) -> ProcessGenerator:
+        yield world.timeout(15 * SECOND)
+        for _ in range(100):
+            yield world.timeout(SECOND // 2_000)
+            cluster.compare_replicas()
+
+    stream = AddStream(0, replicas=1, config={"storage": "memory"})
+    clients = stream, AddConsumer(0), Publish(0, "p1", 3), Backup(15_000, "b1", consumers=True)
+    plan = Plan(16_000, 36_000, (), clients, Setup(1, small_sizes=ALL_SIZES))
+    played = run(replace(SCENARIOS["fuzz"], processes=(audit,)), 1, plan)
+
+    assert [each.findings for each in played.result.verdicts if not each.ok] == []

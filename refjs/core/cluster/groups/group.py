@@ -238,7 +238,7 @@ class Group:
         """
         if self.body_store is not None and has_messages(entry):
             self.body_store.assign_log_locations(committed, entry, shares=self.has_other_voters())
-        elif self.memory_files is not None:
+        if self.memory_files is not None:
             self.memory_files.note_entry(entry)
 
     def is_of_format_5(self, entry: Entry) -> bool:

@@ -21,7 +21,7 @@ from typing import Final, final
 from refjs.core.raft.encoding import encode_entry, encode_snapshot
 from refjs.core.raft.messages import Entry, EntryKind, Snapshot
 from refjs.core.raft.node import Raft
-from refjs.core.replica.entries import Adopt, CreateConsumer, DeleteConsumer, GroupCodec, GroupEntry
+from refjs.core.replica.entries import Adopt, CreateConsumer, DeleteConsumer, GroupCodec, GroupEntry, RestorePart
 from refjs.core.replica.replica import Replica
 from refjs.core.storage.cipher import Cipher
 from refjs.core.storage.disk import Disk
@@ -70,7 +70,7 @@ class MemoryStreamFiles:
         """Take note of a committed entry that may change what a restart must keep."""
         if self.is_in_memory and isinstance(entry, (CreateConsumer, DeleteConsumer)):
             self._changed.append(entry.name)
-        elif self.is_in_memory and isinstance(entry, Adopt):
+        elif self.is_in_memory and (isinstance(entry, Adopt) or (isinstance(entry, RestorePart) and entry.consumers)):
             self._is_outdated = True
 
     def move_to_memory(self, raft: Raft, replica: Replica) -> None:
