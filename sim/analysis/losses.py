@@ -1,13 +1,25 @@
 """Finds the acknowledged messages that are lost, that a consumer has missed, or that are still on their way."""
 
-from collections.abc import Callable
+from dataclasses import replace
 from typing import NamedTuple
 
 from sim.analysis.flows import Flows
-from sim.analysis.outcomes import PublishOutcome, is_content_known, publish_outcomes
-from sim.checkers.evidence import Evidence, Publish
+from sim.checkers.evidence import DELETIONS, Evidence, Publish, Request
 from sim.checkers.expectations import Removals
-from sim.plans.actions import AddStream
+from sim.checkers.missing_messages import Messages, find_clients_with_ttls, find_loss, is_content_known
+from sim.checkers.retention import find_early_removals
+from sim.histories.records import Action, Outcome
+
+
+class Losses(NamedTuple):
+    """The acknowledged messages that a run has lost. Each message is named by its original publish."""
+
+    in_streams: dict[Publish, Publish]
+    """The messages that at least one replica of their stream has lost, each with the publish whose ack was broken."""
+    in_copies: dict[Publish, None]
+    """The other messages that a mirror or a stream with sources will never get, in order."""
+    deleted: set[Publish]
+    """The publishes that were sent before a client deleted their stream. They are not lost."""
 
 
 class Shortfall(NamedTuple):
@@ -24,53 +36,74 @@ def find_lost(flows: Flows) -> list[Publish] | None:
 
     A message that a limit, a request or an ack has removed from a stream is not lost there.
     """
-    copies = dict.fromkeys(origin.copy for origin in flows.origins)
-    if not is_content_known(flows.evidence) or not all(map(flows.can_trace, copies)):
+    if not is_content_known(flows.evidence) or not all(flows.can_trace(origin.copy) for origin in flows.origins):
         return None
-    lost = [publish for stream in flows.acknowledged for publish in _find_lost_in_stream(flows, stream)]
-    lost += [publish for stream in copies for publish in find_shortfall_of_copy(flows, stream).gone]
-    return list(dict.fromkeys(lost))
+    losses = find_losses(flows)
+    return [*losses.in_streams.values(), *losses.in_copies]
 
 
-def _find_lost_in_stream(flows: Flows, stream: str) -> list[Publish]:
-    evidence, stored = flows.evidence, flows.find_stored(stream)
-    if evidence.may_be_gone(stream):
-        return []
-    outcomes = dict(zip(evidence.publishes[stream], publish_outcomes(evidence, stream), strict=True))
-    removals, downstream = Removals(evidence, stream), flows.list_downstream(stream)
-    is_queue = removals.terms.retention != "limits"
-    taken = {key for name in downstream for key in flows.find_seen(name)} if is_queue else set()
-    has_readers = len(downstream) > 1 or any(name.startswith(f"{stream}/") for name in evidence.consumer_terms())
-    last_seq = max((node.last_seq for node in evidence.observed.get(stream, [])), default=0)
-    # A sequence that was given out again, or that the stream has not reached, proves a loss in spite of any limit.
-    owners = {each.seq: each for each in flows.acknowledged[stream]}
+def find_losses(flows: Flows) -> Losses:
+    """Return the losses that the history shows. In a stream with limits retention, they are the violations of P3."""
+    evidence, deleted = _drop_deleted_streams(flows.evidence)
+    if not is_content_known(evidence):
+        return Losses({}, {}, deleted)
+    early = {each for kind in ("workqueue", "interest") for _, each, _ in find_early_removals(evidence, kind)[0]}
+    lost: dict[Publish, Publish] = {}
+    for stream, publishes in evidence.publishes.items():
+        if evidence.may_be_gone(stream):
+            continue
+        whole, removals = flows.messages[stream], Removals(evidence, stream)
+        messages = whole if len(publishes) == len(flows.evidence.publishes[stream]) else Messages(publishes)
+        if removals.terms.retention == "limits":
+            broken = list(find_loss(evidence, stream, messages, removals).merge().values())
+        else:
+            broken = _find_lost_in_queue(flows, stream, messages, removals, early)
+        lost |= {whole.original[each]: each for each in reversed(broken)}
+    copies = dict.fromkeys(origin.copy for origin in flows.origins if flows.can_trace(origin.copy))
+    gone = (each for stream in copies for each in find_shortfall_of_copy(flows, stream).gone)
+    in_copies = dict.fromkeys(each for each in gone if each not in lost and each not in deleted)
+    return Losses(dict(reversed(lost.items())), in_copies, deleted)
 
-    may_be_removed = _build_removal_test(evidence, stream, removals)
+
+def _drop_deleted_streams(evidence: Evidence) -> tuple[Evidence, set[Publish]]:
+    """Return the evidence as the checkers see it, and the publishes that went to a stream before its deletion."""
+    deletions = evidence.asked(Action.DELETE_STREAM)
+    since = {each.record.target: each.effective_by for each in deletions if each.outcome is Outcome.OK}
+    deleted = {each for name, at in since.items() for each in evidence.publishes.get(name, []) if each.invoked < at}
+
+    def is_current(request: Request) -> bool:
+        stream = request.record.target.partition("/")[0]
+        return request.record.action in DELETIONS or request.effective_by >= since.get(stream, 0)
+
+    # nats-server can acknowledge a duplicate with the sequence 0, which names no message.
+    publishes = {
+        name: [each for each in found if each not in deleted and (each.seq or not each.duplicate)]
+        for name, found in evidence.publishes.items()
+    }
+    return replace(evidence, publishes=publishes, requests=list(filter(is_current, evidence.requests))), deleted
+
+
+def _find_lost_in_queue(
+    flows: Flows, stream: str, messages: Messages, removals: Removals, early: set[Publish]
+) -> list[Publish]:
+    """Return the messages that violate W1 or W2, and those that were rolled back before any reader got them."""
+    nodes, with_ttl = flows.evidence.observed.get(stream, []), find_clients_with_ttls(flows.evidence, stream)
+    last_seq, replicas = max((node.last_seq for node in nodes), default=0), [dict(node.messages) for node in nodes]
+    taken = {
+        flows.identify(each)
+        for name, found in flows.deliveries.items()
+        if name.startswith(f"{stream}/")
+        for each in found
+    }
+    taken.update(key for name in flows.list_downstream(stream)[1:] for key in flows.find_seen(name))
 
     def is_lost(publish: Publish) -> bool:
-        key = flows.identify(publish)
-        is_rolled_back = publish.seq > last_seq or owners[publish.seq] is not publish
-        if key in stored and not (key[1] and is_rolled_back):
-            return outcomes[publish] is PublishOutcome.LOST  # One replica lacks it.
-        if key in taken:
-            return False
-        is_unwanted = removals.terms.retention == "interest" and not has_readers
-        return is_rolled_back or not (is_unwanted or may_be_removed(publish))
+        if not messages.is_rolled_back(publish, last_seq):
+            return publish in early and publish.client not in with_ttl
+        is_kept = flows.identify(publish) in taken or any(messages.is_held(publish, held) for held in replicas)
+        return publish in early or not (is_kept or removals.may_be_removed(publish))
 
-    return [publish for publish in flows.acknowledged[stream] if is_lost(publish)]
-
-
-def _build_removal_test(evidence: Evidence, stream: str, removals: Removals) -> Callable[[Publish], bool]:
-    """Return a test for whether a limit or a request may have removed a message. A history has no sizes or TTLs."""
-    added = (each for each in (evidence.plan and evidence.plan.clients) or () if isinstance(each, AddStream))
-    if any(each.stream == stream and each.config.get("allow_msg_ttl") for each in added):
-        return lambda _publish: True
-    nodes = evidence.observed.get(stream, []) if removals.by_request_or_limit else []
-    tests = [removals.may_be_missing_predicate(node, {}) for node in nodes]
-    if any(terms.max_bytes > 0 for terms in evidence.all_terms(stream)):
-        first = max((node.messages[0][0] if node.messages else node.last_seq + 1 for node in nodes), default=0)
-        tests.append(lambda publish: publish.seq < first)
-    return lambda publish: any(test(publish) for test in tests)
+    return list(filter(is_lost, messages.acks))
 
 
 def find_shortfall_of_copy(flows: Flows, stream: str) -> Shortfall:

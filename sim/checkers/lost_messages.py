@@ -13,12 +13,13 @@ from typing import Final
 from refjs.core.types.units import Seq
 from refjs.support.wording import format_count, join_with_and
 from sim.checkers.evidence import Evidence, Publish
-from sim.checkers.expectations import Removals, Test, may_be_purged_late
+from sim.checkers.expectations import Removals, may_be_purged_late
 from sim.checkers.leadership import had_time_to_recover
+from sim.checkers.missing_messages import Loss, Messages, find_loss, is_content_known
 from sim.checkers.origins import mirror_and_source_origins
 from sim.checkers.uptimes import servers_running_at_end
 from sim.checkers.verdict import Finding, Kind, Verdict, format_violation, seconds, verdict_from_findings
-from sim.histories.records import Action, Listed, Mark, Marked, Observed, Outcome, Position, VectorPlayed
+from sim.histories.records import Action, Mark, Marked, Observed, Outcome, Position, VectorPlayed
 from sim.plans.actions import TRACE_PREFIX, Backup, Converse, Play, Send, Survey, Vary
 
 _DIGEST_SHOWN: Final = 16
@@ -41,21 +42,16 @@ def check_no_lost_messages(evidence: Evidence) -> Verdict:
     """
     findings: list[Finding] = []
     examined = 0
-    if not evidence.observed and not evidence.of(Listed):
+    if not is_content_known(evidence):
         return verdict_from_findings("P3", P3, findings, examined=examined)
-    for stream, acked, lost_on in _find_lost_publishes_by_stream(evidence):
-        examined += len(acked)
+    for stream, messages, loss in _find_losses_by_stream(evidence):
+        examined += len(messages.original)
         nodes = evidence.observed.get(stream, [])
-        if acked and not nodes:
-            actual = (
-                f"no server holds the stream {stream}, although {_format_publish_count_with_verb(acked)} acknowledged"
-            )
-            findings.append(
-                format_violation(evidence.ended_at, acked[0], expected="the message to be stored", actual=actual)
-            )
-        last_seq = {node.server: node.last_seq for node in nodes}
+        if not nodes:
+            findings += _describe_lost_stream(evidence, stream, list(loss.everywhere))
+            continue
         expected = f"every replica of {stream} to hold the message"
-        for first, actual in _describe_loss_groups(acked, lost_on, last_seq):
+        for first, actual in _describe_loss_groups(messages, loss):
             cause = (
                 "; a retried purge may have been applied again" if may_be_purged_late(evidence, stream, first) else ""
             )
@@ -65,34 +61,25 @@ def check_no_lost_messages(evidence: Evidence) -> Verdict:
 
 def count_lost_messages(evidence: Evidence) -> int:
     """Return the number of messages that violate P3 on at least one server."""
-    count = 0
-    for stream, acked, lost_on in _find_lost_publishes_by_stream(evidence):
-        lost = {each.value for each in acked if all(each.value in missing for missing in lost_on.values())}
-        for node in evidence.observed.get(stream, []):
-            lost |= {value for value, each in lost_on[node.server].items() if each.seq <= node.last_seq}
-        count += len(lost)
-    return count
+    return sum(len(loss.merge()) for _, _, loss in _find_losses_by_stream(evidence))
 
 
-def _find_lost_publishes_by_stream(
-    evidence: Evidence,
-) -> list[tuple[str, list[Publish], dict[str, dict[str, Publish]]]]:
-    """Return each stream that P3 covers, its acknowledged publishes, and those that each server lacks."""
-    found: list[tuple[str, list[Publish], dict[str, dict[str, Publish]]]] = []
+def _find_losses_by_stream(evidence: Evidence) -> list[tuple[str, Messages, Loss]]:
+    """Return each stream that P3 covers, its acknowledged messages, and its loss."""
+    found: list[tuple[str, Messages, Loss]] = []
     for stream, publishes in evidence.publishes.items():
         removals = Removals(evidence, stream)
-        if removals.terms.retention != "limits" or evidence.may_be_gone(stream):
-            continue
-        acked = [publish for publish in publishes if publish.outcome is Outcome.OK]
-        subjects = {publish.value: publish.subject for publish in acked} if removals.any else {}
-        lost_on = {
-            node.server: _find_missing_publishes(
-                acked, dict(node.messages), removals.may_be_missing_predicate(node, subjects) if removals.any else None
-            )
-            for node in evidence.observed.get(stream, [])
-        }
-        found.append((stream, acked, lost_on))
+        if removals.terms.retention == "limits" and not evidence.may_be_gone(stream):
+            messages = Messages(publishes)
+            found.append((stream, messages, find_loss(evidence, stream, messages, removals)))
     return found
+
+
+def _describe_lost_stream(evidence: Evidence, stream: str, lost: list[Publish]) -> list[Finding]:
+    if not lost:
+        return []
+    actual = f"no server holds the stream {stream}, although {_format_publish_count_with_verb(lost)} acknowledged"
+    return [format_violation(evidence.ended_at, lost[0], expected="the message to be stored", actual=actual)]
 
 
 def check_no_phantom_messages(evidence: Evidence) -> Verdict:
@@ -321,39 +308,16 @@ def _find_lagging_servers(evidence: Evidence, after: str) -> list[tuple[str, Fin
     return found
 
 
-def _find_missing_publishes(acked: list[Publish], held: dict[Seq, str], excused: Test | None) -> dict[str, Publish]:
-    """Return the acknowledged publishes that a server does not hold at the expected sequence, keyed by value."""
-    missing = {publish.value: publish for publish in acked if held.get(publish.seq) != publish.value}
-    if excused is None:
-        return missing
-    return {value: lost for value, lost in missing.items() if lost.seq in held or not excused(lost)}
-
-
-def _describe_loss_groups(
-    acked: list[Publish], lost_on: dict[str, dict[str, Publish]], last_seq: dict[str, Seq]
-) -> list[tuple[Publish, str]]:
-    """Return the first publish and a description of each group of messages that all or some servers have lost.
-
-    A message beyond a server's last sequence does not count as lost, because the server may still catch up. Property L2
-    checks that every server catches up.
-    """
+def _describe_loss_groups(messages: Messages, loss: Loss) -> list[tuple[Publish, str]]:
+    """Return the first publish and a description of each group of messages that all or some servers have lost."""
     findings: list[tuple[Publish, str]] = []
-    missing = list(lost_on.values())
-    everywhere = (
-        {value: lost for value, lost in missing[0].items() if all(value in m for m in missing)} if missing else {}
-    )
+    everywhere, lacking = set(loss.everywhere.values()), loss.on_server
     by_client: dict[str, list[Publish]] = {}
-    for publish in acked if everywhere else []:
-        by_client.setdefault(publish.client, []).append(publish)
+    for publish in messages.acks if everywhere else []:
+        if publish in everywhere or messages.original[publish] not in loss.everywhere:
+            by_client.setdefault(publish.client, []).append(publish)
     for client, publishes in by_client.items():
         findings += _group_losses_by_position(client, publishes, everywhere)
-    lacking: dict[str, dict[str, Publish]] = {}
-    for server, lost in lost_on.items():
-        lacking[server] = {
-            value: publish
-            for value, publish in lost.items()
-            if value not in everywhere and publish.seq <= last_seq[server]
-        }
     for server, lost in lacking.items():
         if lost:
             others = [other for other in lacking if other != server and not lacking[other].keys().isdisjoint(lost)]
@@ -363,15 +327,13 @@ def _describe_loss_groups(
     return findings
 
 
-def _group_losses_by_position(
-    client: str, publishes: list[Publish], lost: dict[str, Publish]
-) -> list[tuple[Publish, str]]:
+def _group_losses_by_position(client: str, publishes: list[Publish], lost: set[Publish]) -> list[tuple[Publish, str]]:
     """Return one client's lost messages, grouped as before, between or after the client's surviving messages."""
-    found = [index for index, publish in enumerate(publishes) if publish.value not in lost]
+    found = [index for index, publish in enumerate(publishes) if publish not in lost]
     first, last = (found[0], found[-1]) if found else (len(publishes), len(publishes))
     positions: dict[str, list[Publish]] = {}
     for index, publish in enumerate(publishes):
-        if publish.value in lost:
+        if publish in lost:
             position = "prefix" if index < first else "postfix" if index > last else "middle"
             positions.setdefault(position, []).append(publish)
     return [

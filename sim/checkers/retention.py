@@ -8,7 +8,7 @@ from sim.checkers.evidence import Evidence, Publish
 from sim.checkers.expectations import Interest, Removals
 from sim.checkers.origins import final_values_of_stream, mirror_and_source_origins, required_copy_cutoff_time
 from sim.checkers.verdict import Finding, Kind, Verdict, format_violation, seconds, verdict_from_findings
-from sim.histories.records import Acked, Action, Outcome
+from sim.histories.records import Acked, Action, Observed, Outcome
 from sim.world.world import NEVER
 
 W1: Final = "a work queue delivers each message to one consumer and keeps it until it is acknowledged"
@@ -22,7 +22,7 @@ def check_work_queue(evidence: Evidence) -> Verdict:
     A mirror or source acknowledges a message after it has stored the message, so a message that a copy holds may be
     gone from the work queue.
     """
-    findings, examined = _find_early_removals(evidence, "workqueue")
+    findings, examined = _describe_early_removals(evidence, "workqueue")
     queues = {stream for stream in evidence.publishes if _retention_policy(evidence, stream) == "workqueue"}
     owner: dict[tuple[str, Seq], Acked] = {}
     for acked in evidence.of(Acked):
@@ -39,7 +39,7 @@ def check_work_queue(evidence: Evidence) -> Verdict:
 
 def check_interest_retention(evidence: Evidence) -> Verdict:
     """W2: check that an interest stream keeps a message until every consumer that predates it has acknowledged it."""
-    findings, examined = _find_early_removals(evidence, "interest")
+    findings, examined = _describe_early_removals(evidence, "interest")
     return verdict_from_findings("W2", W2, findings, examined=examined)
 
 
@@ -103,9 +103,27 @@ def _seqs_acked_or_needed_by_copies(
     return copied, awaited
 
 
-def _find_early_removals(evidence: Evidence, retention: str) -> tuple[list[Finding], int]:
-    """Return violations for messages removed while a consumer needed them, and the number of publishes checked."""
-    findings: list[Finding] = []
+def _describe_early_removals(evidence: Evidence, retention: str) -> tuple[list[Finding], int]:
+    """Return a violation for each early removal, and the number of publishes checked."""
+    removed, examined = find_early_removals(evidence, retention)
+    findings = [
+        format_violation(
+            node.at,
+            publish,
+            expected=f"{node.stream} to keep the message until {owner or 'a consumer'} acknowledges it",
+            actual=f"{node.server} was missing it",
+        )
+        for node, publish, owner in removed
+    ]
+    return findings, examined
+
+
+def find_early_removals(evidence: Evidence, retention: str) -> tuple[list[tuple[Observed, Publish, str]], int]:
+    """Return the messages that a replica lacks although a consumer needs them, and the number of publishes checked.
+
+    Each message comes with the replica and the consumer. The consumer's name is empty for a work queue.
+    """
+    removed: list[tuple[Observed, Publish, str]] = []
     examined = 0
     answers = first_ack_times(evidence)
     without_acks = {name for name, terms in evidence.consumer_terms().items() if terms.ack_policy == "none"}
@@ -136,17 +154,12 @@ def _find_early_removals(evidence: Evidence, retention: str) -> tuple[list[Findi
         for node in evidence.observed.get(stream, []):
             held = dict(node.messages)
             excused = removals.may_be_missing_predicate(node, {publish.value: publish.subject for publish in acked})
-            findings += [
-                format_violation(
-                    node.at,
-                    publish,
-                    expected=f"{stream} to keep the message until {owner or 'a consumer'} acknowledges it",
-                    actual=f"{node.server} was missing it",
-                )
+            removed += [
+                (node, publish, owner)
                 for publish, owner in owed
                 if publish.seq <= node.last_seq and held.get(publish.seq) != publish.value and not excused(publish)
             ]
-    return findings, examined
+    return removed, examined
 
 
 def _find_consumer_needing_message(

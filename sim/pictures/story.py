@@ -13,11 +13,13 @@ from typing import Final, final
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.support.wording import format_count, join_with_and
 from sim.analysis.fault_intervals import FaultInterval, fault_intervals, merge_fault_intervals
+from sim.analysis.flows import Flows
 from sim.analysis.kills import kill_kind
 from sim.analysis.lanes import Role, Span, groups, lanes
-from sim.analysis.outcomes import PublishOutcome, is_content_known, publish_outcomes
+from sim.analysis.outcomes import PublishOutcome, classify_publishes
 from sim.checkers.evidence import Evidence, collect
 from sim.checkers.headline import describe_result
+from sim.checkers.missing_messages import is_content_known
 from sim.checkers.verdict import CheckResult, Kind
 from sim.faults import Ambush, Bridge, Partition, Ring, describe
 from sim.histories.history import History
@@ -36,7 +38,9 @@ _OUTCOMES_SHOWN: Final = (
     PublishOutcome.REMOVED,
     PublishOutcome.DUPLICATE,
     PublishOutcome.LOST,
+    PublishOutcome.NOT_COPIED,
     PublishOutcome.TWICE,
+    PublishOutcome.NOT_STORED,
     PublishOutcome.UNKNOWN,
     PublishOutcome.RECOVERED,
     PublishOutcome.REFUSED,
@@ -199,10 +203,10 @@ def _describe_first_leader(history: History, evidence: Evidence) -> str:
 def _describe_fault_periods(evidence: Evidence, killed: str) -> list[Incident]:
     found, leaders = fault_intervals(evidence, killed), _leaders_of_first_stream(evidence)
     bounds = [*merge_fault_intervals(found), (NEVER, NEVER)]
-    return [_describe_fault_period(evidence, found, leaders, one, until) for one, (until, _) in pairwise(bounds)]
+    return [_describe_incident(evidence, found, leaders, one, until) for one, (until, _) in pairwise(bounds)]
 
 
-def _describe_fault_period(
+def _describe_incident(
     evidence: Evidence,
     found: list[FaultInterval],
     leaders: list[tuple[Span, str]],
@@ -211,11 +215,7 @@ def _describe_fault_period(
 ) -> Incident:
     """Describe the faults that started within ``stretch`` and their effects up to the time ``until``."""
     begin, end = stretch
-    fault_text = [fault for fault in found if begin <= fault.begin <= end]
-    sentences = [f"{_format_time_prefix(begin)} {_describe_faults(fault_text, leaders, begin)}."]
-    if unsynced := _find_servers_that_lost_writes(evidence, begin, end):
-        sentences.append(f"Writes that had not been fsynced are lost on {join_with_and(unsynced)}.")
-    sentences += _describe_elections(leaders, begin, until)
+    sentences = [*_describe_damage(evidence, found, leaders, stretch), *_describe_elections(leaders, begin, until)]
     met = [
         publish
         for publishes in evidence.publishes.values()
@@ -230,6 +230,23 @@ def _describe_fault_period(
     if unanswered:
         sentences.append(f"{format_count(unanswered, 'publish')} got no response.")
     return Incident(begin, " ".join(sentences), max(waits, default=0) + unanswered * _RECOVERY_NS)
+
+
+def describe_fault_period(evidence: Evidence, period: tuple[Nanos, Nanos], killed: str) -> str:
+    """Return the time at which a fault period began, its faults, and the writes that they destroyed."""
+    faults, leaders = fault_intervals(evidence, killed), _leaders_of_first_stream(evidence)
+    return " ".join(_describe_damage(evidence, faults, leaders, period))
+
+
+def _describe_damage(
+    evidence: Evidence, found: list[FaultInterval], leaders: list[tuple[Span, str]], period: tuple[Nanos, Nanos]
+) -> list[str]:
+    begin, end = period
+    faults = [fault for fault in found if begin <= fault.begin <= end]
+    sentences = [f"{_format_time_prefix(begin)} {_describe_faults(faults, leaders, begin)}."]
+    if unsynced := _find_servers_that_lost_writes(evidence, begin, end):
+        sentences.append(f"Writes that had not been fsynced are lost on {join_with_and(unsynced)}.")
+    return sentences
 
 
 def _find_servers_that_lost_writes(evidence: Evidence, begin: Nanos, end: Nanos) -> list[str]:
@@ -288,7 +305,7 @@ def _describe_fault_detail(server: str, detail: str) -> str:
 
 def _summarize_publish_outcomes(evidence: Evidence, plan: Plan | None) -> str:
     """Return a summary of the publish outcomes and the deliveries."""
-    became = Counter(fate for stream in evidence.publishes for fate in publish_outcomes(evidence, stream))
+    became = Counter(classify_publishes(Flows(evidence)).values())
     if not became:
         has_traces = plan is not None and any(isinstance(each, Play | Converse) for each in plan.clients or ())
         return f"Nothing was published{' outside of traces' if has_traces else ''}.{_describe_deliveries(evidence)}"

@@ -89,6 +89,6 @@ def test_publishes_are_classified_by_ack_and_final_state() -> None:
         PublishOutcome.TWICE,
         PublishOutcome.ACKNOWLEDGED,
         PublishOutcome.RECOVERED,
-        PublishOutcome.UNKNOWN,
+        PublishOutcome.NOT_STORED,
         PublishOutcome.REFUSED,
     ]

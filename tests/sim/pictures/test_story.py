@@ -9,11 +9,13 @@ from sim.checkers.catalogue import check_history
 from sim.faults import Kill
 from sim.histories.history import History
 from sim.histories.records import (
+    Acked,
     Action,
     Completed,
     Invoked,
     Mark,
     Marked,
+    Observed,
     Outcome,
     Requested,
     StreamTerms,
@@ -21,7 +23,7 @@ from sim.histories.records import (
 from sim.pictures.story import INCIDENTS_MAX, describe_run
 from sim.report.content import build_report_data
 from sim.world.setup import Setup
-from tests.sim.histories import SECOND, acked, history, holds, led, quiet, unknown
+from tests.sim.histories import CONSUMER, SECOND, acked, got, history, holds, led, quiet, unknown
 from tools.tidy import ROOT
 
 
@@ -74,7 +76,7 @@ def test_crash_is_narrated_with_its_consequences() -> None:
             "1 publish took over 1 s (max 4.0 s). 1 publish got no response."
         ),
         "20.0 s: all faults are healed.",
-        "3 publishes: 2 acknowledged and stored; 1 unanswered. The slowest acknowledgement took 4.0 s.",
+        "3 publishes: 2 acknowledged and stored; 1 unanswered, not stored. The slowest acknowledgement took 4.0 s.",
         "Passed: 1 property held (streams).",
     ]
 
@@ -138,7 +140,8 @@ def test_story_makes_no_claims_about_unrecorded_state() -> None:
 def test_consumed_work_queue_message_is_narrated_as_removed() -> None:
     """A message that a work queue has removed was acknowledged, and counts as neither stored nor lost."""
     terms = Requested(0, "admin", 9, Action.CREATE_STREAM, "S", stream=StreamTerms(retention="workqueue"))
-    lines = told(history(terms, acked(1, 1, 1, 2), holds("n1"), quiet(5, 6)))
+    consumed = got(1, 3), Acked(4, "c1", CONSUMER, 1), Observed(5, "n1", "S", 1, "", ())
+    lines = told(history(terms, acked(1, 1, 1, 2), consumed, quiet(5, 6)))
 
     assert lines[-2].startswith("1 publish: 1 acknowledged and later removed.")
 
