@@ -8,9 +8,9 @@ from math import ceil
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from sim.analysis.flows import Flows, Key
 from sim.analysis.losses import find_lost, find_shortfall_of_consumer, find_shortfall_of_copy
-from sim.analysis.outcomes import is_content_known
 from sim.analysis.stalls import measure_consumer_stall, measure_publish_stall, measure_recovery
 from sim.checkers.evidence import collect
+from sim.checkers.missing_messages import is_content_known
 from sim.histories.history import History
 from sim.histories.records import Acked, Outcome
 from sim.histories.unknown import UNKNOWN, Unknown

@@ -7,8 +7,9 @@ from refjs.core.subject.grammar import matches
 from refjs.core.types.units import Seq
 from sim.checkers.evidence import Evidence, Publish
 from sim.checkers.expectations import Interest
+from sim.checkers.missing_messages import Messages
 from sim.checkers.origins import mirror_and_source_origins
-from sim.histories.records import Delivered, Outcome
+from sim.histories.records import Delivered
 from sim.plans.actions import AddConsumer
 
 type Key = tuple[str, Seq]
@@ -22,7 +23,8 @@ class Flows:
     def __init__(self, evidence: Evidence) -> None:
         self.evidence = evidence
         self.origins = mirror_and_source_origins(evidence)
-        self.acknowledged = {stream: _list_distinct_messages(each) for stream, each in evidence.publishes.items()}
+        self.messages = {stream: Messages(each) for stream, each in evidence.publishes.items()}
+        self.acknowledged = {stream: each.list_originals() for stream, each in self.messages.items()}
         """For each stream, one acknowledged publish for each message."""
         counts = Counter(publish.value for each in self.acknowledged.values() for publish in each)
         self._unique = {value for value, count in counts.items() if count == 1}
@@ -85,14 +87,3 @@ class Flows:
         for name in found:
             found += [each.copy for each in self.origins if each.name == name and each.copy not in found]
         return found
-
-
-def _list_distinct_messages(publishes: list[Publish]) -> list[Publish]:
-    """Return the acknowledged publishes, except those that repeat the ID of an earlier one."""
-    first: dict[str | Publish, Publish] = {}
-    for publish in publishes:
-        if publish.outcome is Outcome.OK:
-            known = first.get(publish.message_id)
-            is_new = known is not None and known.value != publish.value and not publish.duplicate
-            first.setdefault(publish if is_new else publish.message_id or publish, publish)
-    return list(first.values())

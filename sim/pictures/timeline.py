@@ -21,8 +21,9 @@ from matplotlib.ticker import AutoLocator, FuncFormatter, NullFormatter
 
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from sim.analysis.fault_intervals import fault_intervals, merge_fault_intervals
+from sim.analysis.flows import Flows
 from sim.analysis.lanes import Lane, Role, Span, groups, lanes
-from sim.analysis.outcomes import PublishOutcome, publish_outcomes
+from sim.analysis.outcomes import PublishOutcome, classify_publishes
 from sim.checkers.evidence import Evidence, Publish, collect
 from sim.checkers.headline import describe_result
 from sim.checkers.verdict import CheckResult
@@ -44,10 +45,12 @@ _DOTS: Final = {
     PublishOutcome.RETRIED: (RETRIED, "D", 22),
     PublishOutcome.DUPLICATE: ("#3aa3a8", "s", 9),
     PublishOutcome.RECOVERED: ("#8e5bb5", "x", 30),
+    PublishOutcome.NOT_STORED: ("#9a7b1f", "x", 30),
     PublishOutcome.UNKNOWN: (QUIET, "x", 30),
     PublishOutcome.REFUSED: (QUIET, "v", 24),
     PublishOutcome.REMOVED: ("#9fb6cf", "o", 9),
     PublishOutcome.TWICE: ("#c2477f", "*", 60),
+    PublishOutcome.NOT_COPIED: ("#7a1f1f", "X", 60),
     PublishOutcome.LOST: (BAD, "P", 60),
 }
 """The colour, marker and size for each publish outcome. The most important outcomes are drawn last, on top."""
@@ -134,9 +137,8 @@ def _span_color_and_hatch(span: Span) -> tuple[str, str | None]:
 
 def _draw_publish_latencies(axes: Axes, evidence: Evidence) -> None:
     became: dict[PublishOutcome, list[Publish]] = {}
-    for stream, publishes in evidence.publishes.items():
-        for publish, fate in zip(publishes, publish_outcomes(evidence, stream), strict=True):
-            became.setdefault(fate, []).append(publish)
+    for publish, fate in classify_publishes(Flows(evidence)).items():
+        became.setdefault(fate, []).append(publish)
     ended = [p for publishes in became.values() for p in publishes if p.outcome is Outcome.OK]
     top = 3 * max(map(_latency_ms, ended), default=1.0)
     for fate, (color, marker, size) in _DOTS.items():
