@@ -26,7 +26,7 @@ from sim.analysis.divergence import first_divergence, plan_differences
 from sim.checkers.headline import choose_exit_code_of_run, describe_failure, describe_result
 from sim.checkers.verdict import CheckResult, Kind
 from sim.commands.server_options import read_server_choice
-from sim.commands.verdict_table import format_result_json, print_server, print_verdict
+from sim.commands.verdict_table import format_result_json, print_server, print_total_loss, print_verdict
 from sim.histories.history import History, parse_history
 from sim.histories.records import Began, Record
 from sim.pictures import story
@@ -139,6 +139,7 @@ def replay(args: Namespace) -> int:
     else:
         console = make_console()
         print_verdict(console, outcome.result, verbose=args.verbose)
+        print_total_loss(console, outcome.history, outcome.result)
         print_server(console, outcome.history)
         for line in _compare_recorded_results(saved, new):
             console.print(escape_control_chars(line), soft_wrap=True)

@@ -12,6 +12,9 @@ from refjs.search.verdict import Verdict as SearchVerdict
 from refjs.support.headline import COLORS, print_headline
 from refjs.support.terminal import escape_control_chars
 from refjs.support.wording import format_count
+from sim.analysis.flows import Flows
+from sim.analysis.outcomes import classify_publishes, describe_total_loss
+from sim.checkers.evidence import collect
 from sim.checkers.headline import choose_exit_code, describe_failure, describe_result
 from sim.checkers.scope import summarise_checks, unchecked_properties, unchecked_reason, was_property_checked
 from sim.checkers.verdict import SEVERITY, CheckResult, Kind, Verdict
@@ -52,6 +55,12 @@ def print_verdict(console: Console, result: CheckResult, *, verbose: bool = Fals
         console.print(_build_property_table(result))
         counts = summarise_checks(result)
         console.print(Text(f"{counts[0].upper()}{counts[1:]}."), soft_wrap=True)
+
+
+def print_total_loss(console: Console, history: History, result: CheckResult) -> None:
+    """Print how many messages a failed run has lost. Its violations count them only by client and by server."""
+    if result.kind is not Kind.OK and (total := describe_total_loss(classify_publishes(Flows(collect(history))))):
+        console.print(Text(total, "bold"), soft_wrap=True)
 
 
 def print_server(console: Console, history: History) -> None:
