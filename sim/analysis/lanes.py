@@ -1,5 +1,6 @@
 """Builds a timeline for each server that shows when it was leader, down, paused or partitioned."""
 
+from bisect import bisect_right
 from dataclasses import dataclass
 from enum import StrEnum, unique
 from typing import final
@@ -8,6 +9,7 @@ from refjs.core.cluster.groups.logs import META
 from refjs.core.types.units import Nanos
 from sim.checkers.evidence import Evidence
 from sim.histories.records import Mark, Marked
+from sim.world.capture import CapturedMessage
 
 
 @unique
@@ -54,6 +56,26 @@ def lanes(evidence: Evidence, group: str) -> list[Lane]:
         if mark.server in marks and mark.group in {"", group}:
             marks[mark.server].append(mark)
     return [_build_server_timeline(server, found, evidence.ended_at) for server, found in marks.items()]
+
+
+@final
+class Downtimes:
+    """The intervals in which each server had no process."""
+
+    def __init__(self, evidence: Evidence) -> None:
+        self._spans = {
+            lane.server: [span for span in lane.spans if span.role is Role.DOWN] for lane in lanes(evidence, "")
+        }
+
+    def list_arrivals(self, message: CapturedMessage) -> list[Nanos]:
+        """Return when a message reached its target. A capture also lists the arrivals at a stopped server."""
+        spans = self._spans.get(message.target, [])
+        return [at for at in message.arrivals if not _is_down_at(spans, at)]
+
+
+def _is_down_at(spans: list[Span], at: Nanos) -> bool:
+    index = bisect_right(spans, at, key=lambda span: span.begin)
+    return index > 0 and at < spans[index - 1].end
 
 
 def _build_server_timeline(server: str, marks: list[Marked], ended_at: Nanos) -> Lane:

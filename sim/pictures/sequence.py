@@ -11,6 +11,7 @@ from matplotlib.figure import Figure
 
 from refjs.core.types.units import SECOND, Nanos
 from sim.analysis.fault_intervals import fault_intervals
+from sim.analysis.lanes import Downtimes
 from sim.checkers.evidence import collect
 from sim.histories.history import History
 from sim.pictures.figures import COLORS, FAULT, INK, QUIET, literal
@@ -26,9 +27,11 @@ _MARGIN: Final = 0.25
 """The space beside the outer lifelines, as a share of the distance between two lifelines."""
 _DELAYED: Final = SECOND // 2
 _REPLY_SUBJECT: Final = re.compile(r"(_INBOX|\$JS\.ACK)\.[\w.-]+")
+_ACCOUNT: Final = re.compile(r"^([RH]MSG) [^\s.]+(?= [^\s\d+|])")
+"""Matches the account before the subject of a message between real servers. An account's own route omits it."""
 _CLUTTER: Final = (
     (r"^\$G/\S+: ", ""),  # the name of a Raft group
-    (r"^(H?(?:PUB|MSG) \S+)[^\u23ce]*\u23ce", r"\1:"),
+    (r"^((?:H?PUB|[HRL]?MSG) \S+)[^\u23ce]*\u23ce", r"\1:"),
     (r" reply \S*:", ":"),
     (_REPLY_SUBJECT.pattern, r"\1"),
     (r"(?:NATS/1\.0)?\s*(?:\u23ce\s*)+", " "),
@@ -69,7 +72,8 @@ def arrows(
     """
     if history.capture is None:
         raise ValueError("the history has no messages; repeat the run with capture=True")
-    found: list[Arrow] = []
+    evidence, found = collect(history), list[Arrow]()
+    downtimes = Downtimes(evidence)
     awaited: set[str] = set()
     for each in history.capture.messages:
         text = each.frame.text
@@ -78,24 +82,26 @@ def arrows(
         if is_match:
             awaited |= subjects
         if (is_match or awaited & subjects) and (not kinds or each.frame.kind in kinds):
-            found.append(_convert_message(each, origin))
+            found.append(_convert_message(each, downtimes.list_arrivals(each), origin))
     found += [
         Arrow((fault.begin - origin) / SECOND, fault.server, fault.server, fault.what, is_marked=True)
-        for fault in fault_intervals(collect(history))
+        for fault in fault_intervals(evidence)
         if fault.server
     ]
     return sorted((each for each in found if begin <= each.at_seconds <= end), key=lambda each: each.at_seconds)
 
 
-def _convert_message(message: CapturedMessage, origin: Nanos) -> Arrow:
+def _convert_message(message: CapturedMessage, arrivals: list[Nanos], origin: Nanos) -> Arrow:
     text = message.frame.text
+    if message.frame.kind == "routed":
+        text = _ACCOUNT.sub(r"\1", text)
     for clutter, replacement in _CLUTTER:
         text = re.sub(clutter, replacement, text)
-    if message.arrivals and message.arrivals[0] - message.sent > _DELAYED:
+    if arrivals and arrivals[0] - message.sent > _DELAYED:
         # A partition holds back a TCP connection's data, which a plain arrow would show as delivered at once.
-        text = f"(delayed until {(message.arrivals[0] - origin) / SECOND:.1f} s) {text}"
+        text = f"(delayed until {(arrivals[0] - origin) / SECOND:.1f} s) {text}"
     sent = (message.sent - origin) / SECOND
-    return Arrow(sent, message.source, message.target, text.strip(), is_lost=not message.arrivals)
+    return Arrow(sent, message.source, message.target, text.strip(), is_lost=not arrivals)
 
 
 def sequence_diagram(messages: Iterable[Arrow], title: str = "", lifelines: Sequence[str] = ()) -> Figure:

@@ -12,6 +12,7 @@ from matplotlib.text import Annotation
 
 from sim.faults import Partition
 from sim.histories.history import History
+from sim.histories.records import Ended, Mark, Marked
 from sim.pictures import Arrow, arrows, inline_report, sequence_diagram
 from sim.pictures.sequence import ARROWS_MAX
 from sim.plans.actions import Action, AddStream, Publish
@@ -127,3 +128,30 @@ def test_inline_report_is_one_sandboxed_frame() -> None:
     assert (tag, attributes["sandbox"], attributes["srcdoc"]) == ("iframe", "allow-scripts", report.page)
     assert " (partition_leader, seed 1)</title>" in report.page
     assert "Jupyter" in repr(report)
+
+
+@pytest.mark.parametrize(
+    ("head", "label"),
+    [
+        ("HMSG $G orders.new _INBOX.a.1 12 14", "HMSG orders.new: hi"),
+        ("RMSG SHOP orders 2", "RMSG orders: hi"),
+        ("RMSG $G _INBOX.a.1 2", "RMSG _INBOX: hi"),
+        ("RMSG orders.new _INBOX.a.1 2", "RMSG orders.new: hi"),
+        ("RMSG orders 2", "RMSG orders: hi"),
+    ],
+)
+def test_routed_message_of_a_real_server_is_labelled_with_its_subject(head: str, label: str) -> None:
+    """The account precedes the subject, except on a route that belongs to one account."""
+    capture = Capture(World(1))
+    capture.messages.append(CapturedMessage(0, "n1", "n2", Frame("routed", f"{head} \u23ce hi"), [0]))
+
+    assert [each.text for each in arrows(History(capture=capture))] == [label]
+
+
+def test_message_to_a_stopped_server_is_lost() -> None:
+    """The packet reaches the machine, but no process receives it."""
+    past = history(Marked(10, Mark.KILLED, "n2"), Marked(20, Mark.STARTED, "n2"), Ended(30, 1, 1))
+    past.capture = Capture(World(1))
+    past.capture.messages += [CapturedMessage(at - 2, "n1", "n2", Frame("any", "m"), [at]) for at in (9, 11, 23)]
+
+    assert [each.is_lost for each in arrows(past) if not each.is_marked] == [False, True, False]
