@@ -53,7 +53,7 @@ imports: $(CURRENT) ## 1 s | check that packages import only from lower layers
 	@NO_COLOR=1 $(BIN)/lint-imports --no-logo
 
 interop: $(CURRENT) ## | run the official clients and the `nats` command against refjs and nats-server
-	@$(BIN)/python -m pytest --times=build/times/interop.txt -m interop tests/interop tests/sim/pictures/test_report.py -rfEs
+	@$(BIN)/python -m pytest --times=build/times/interop.txt -m interop tests/interop tests/sim/pictures -rfEs
 
 matrix: $(CURRENT) ## | write build/matrix.md, which lists the tests that cover each rule
 	@$(BIN)/python -m tools.matrix

@@ -84,6 +84,13 @@ def fault_intervals(evidence: Evidence, killed: str = "killed") -> list[FaultInt
     return found
 
 
+def count_faults(evidence: Evidence) -> int:
+    """Return the number of faults that the plan has injected. Without a plan, each server's fault counts."""
+    if (plan := evidence.plan) is None:
+        return len(fault_intervals(evidence))
+    return sum(fault.at_ms < plan.heal_ms for fault in plan.faults)
+
+
 def _end_oldest_fault(mark: Marked, running: dict[tuple[Mark, str], list[FaultInterval]]) -> None:
     """End the oldest active fault of a kind that the event ``mark`` ends.
 

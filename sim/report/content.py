@@ -4,35 +4,42 @@ Times are nanoseconds since the start of the run, and -1 marks an event that nev
 as indexes into ``names``, ``kinds`` or ``texts``, so a page with 100,000 events takes only a few megabytes.
 """
 
+import re
+from bisect import bisect_right
+from collections import defaultdict
 from typing import Final, final
 
 import msgspec
 
 from refjs.core.types.units import SECOND, Nanos
+from refjs.support.exit_codes import Exit
 from refjs.support.terminal import escape_control_chars
 from refjs.support.wording import format_count, join_with_and
-from sim.analysis.fault_intervals import FaultInterval, fault_intervals
+from sim.analysis.fault_intervals import FaultInterval, count_faults, fault_intervals
+from sim.analysis.flows import Flows
 from sim.analysis.kills import KillKind, kill_kind
-from sim.analysis.lanes import groups, lanes
-from sim.analysis.outcomes import PublishOutcome, publish_outcomes
-from sim.checkers.evidence import Evidence, collect
-from sim.checkers.headline import describe_result
+from sim.analysis.lanes import Downtimes, groups, lanes
+from sim.analysis.outcomes import Outcomes, PublishOutcome, classify_publishes
+from sim.checkers.evidence import Evidence, Publish, collect
+from sim.checkers.headline import choose_exit_code_of_run, describe_result
 from sim.checkers.scope import summarise_checks, unchecked_reason
-from sim.checkers.verdict import CheckResult, Kind
+from sim.checkers.verdict import FINDINGS_SHOWN, CheckResult, Kind, Verdict
 from sim.histories.history import History
-from sim.histories.records import Began, Mark
+from sim.histories.records import Began, Mark, Outcome
 from sim.plans.server_choice import describe_server
+from sim.report.overview import describe_cause, describe_total_harm, find_repetition, sort_by_harm
 from sim.world.capture import Capture
 from sim.world.world import NEVER
 
 Row = tuple[int, ...]
 
 _NOBODY: Final = Began("a run", 0, (), ())
+_TONES: Final = {Exit.PASSED: "good", Exit.FAILED: "bad"}
 
 
 @final
 class Fault(msgspec.Struct, frozen=True):
-    """A fault, with its interval, its server (empty for a network fault), a short label and further details."""
+    """A fault, with its interval, its servers (empty for a network fault), a short label and further details."""
 
     begin: Nanos
     end: Nanos
@@ -66,6 +73,8 @@ class Property(msgspec.Struct, frozen=True):
     note: str
     word: str = ""
     """The verdict as a short label. An unchecked property is not labelled ``ok``, and ``note`` gives the reason."""
+    omitted: int = 0
+    """The number of violations beyond ``findings``."""
 
 
 @final
@@ -74,7 +83,7 @@ class Content(msgspec.Struct, frozen=True):
 
     - A row of ``publishes`` is (client, invoked, completed, outcome, sequence, attempts, value).
     - A row of ``messages`` is (sent, arrived, source, target, kind, text).
-    - A row of ``deliveries`` is (at, client, consumer, sequence, delivery, value).
+    - A row of ``deliveries`` is (at, client, consumer, sequence, delivery, value, time of its publish).
     """
 
     scenario: str
@@ -100,12 +109,21 @@ class Content(msgspec.Struct, frozen=True):
     deliveries: list[Row]
     verdict: Kind
     properties: list[Property]
+    """The violated properties come first, starting with the one that the headline describes."""
     facts: str = ""
     """A one-line count of the run's servers, clients, publishes and faults, which also says which server ran."""
     summary: str = ""
     """A summary of how many properties were checked and how many were not."""
     headline: str = ""
     """The verdict in plain words."""
+    tone: str = "open"
+    """The colour of the verdict: ``good``, ``bad``, or ``open`` if the run is inconclusive."""
+    harm: str = ""
+    cause: str = ""
+    command: str = ""
+    """The command that repeats the run. ``plan`` is the file that it needs, and ``command_note`` is a remark on it."""
+    plan: str = ""
+    command_note: str = ""
 
 
 @final
@@ -131,7 +149,8 @@ def build_report_data(history: History, result: CheckResult, question: str = "")
     evidence = collect(history)
     began = next(history.of(Began), _NOBODY)
     names, kinds, texts = _Words(), _Words(), _Words()
-    capture, kills = history.capture, kill_kind(history)
+    capture, kills, flows = history.capture, kill_kind(history), Flows(evidence)
+    outcomes, repetition = classify_publishes(flows), find_repetition(began, evidence.plan)
     return Content(
         scenario=began.scenario,
         question=question,
@@ -140,37 +159,49 @@ def build_report_data(history: History, result: CheckResult, question: str = "")
         quiet=-1 if evidence.quiet_at is None else evidence.quiet_at,
         servers=evidence.servers,
         clients=began.clients,
-        publishes=_build_publish_rows(evidence, names, texts),
-        messages=[] if capture is None else _build_network_message_rows(capture, names, kinds, texts),
-        deliveries=[
-            (
-                d.at,
-                names.intern_text(d.client),
-                names.intern_text(d.consumer),
-                d.seq,
-                d.delivery,
-                texts.intern_text(d.value),
-            )
-            for d in evidence.delivered
-        ],
+        publishes=_build_publish_rows(outcomes, names, texts),
+        messages=[] if capture is None else _build_network_message_rows(evidence, capture, names, kinds, texts),
+        deliveries=_build_delivery_rows(flows, names, texts),
         names=names.strings_in_index_order(),
         kinds=kinds.strings_in_index_order(),
         texts=texts.strings_in_index_order(),
         fates=[fate.value for fate in PublishOutcome],
-        faults=[
-            Fault(t.begin, t.end, t.server, str(t), _describe_fault_detail(t, kills))
-            for t in fault_intervals(evidence, kills.words)
-        ],
+        faults=_build_faults(evidence, kills),
         groups={group: _build_server_lanes(evidence, group, capture) for group in groups(evidence) or [""]},
         verdict=result.kind,
-        properties=[
-            Property(v.property_id, v.title, v.kind, v.examined, v.findings, v.note or unchecked_reason(v), v.label)
-            for v in result.verdicts
-        ],
-        facts=_summarize_run(evidence, began, capture, describe_server(history)),
+        properties=[_build_property(v) for v in (*sort_by_harm(result), *(v for v in result.verdicts if v.ok))],
+        facts=_summarize_run(evidence, began, describe_server(history)),
         summary=summarise_checks(result),
         headline=describe_result(result),
+        tone=_TONES.get(choose_exit_code_of_run(result), "open"),
+        harm=describe_total_harm(history, result, evidence, outcomes),
+        cause=describe_cause(flows, result, outcomes, kills.words),
+        command=repetition.command,
+        plan=repetition.plan,
+        command_note=repetition.note,
     )
+
+
+def _build_property(verdict: Verdict) -> Property:
+    more = re.fullmatch(r"and (\d+) more", "".join(verdict.findings[FINDINGS_SHOWN:]))
+    findings, omitted = (verdict.findings[:-1], int(more[1])) if more else (verdict.findings, 0)
+    about = verdict.property_id, verdict.title, verdict.kind, verdict.examined
+    return Property(*about, findings, verdict.note or unchecked_reason(verdict), verdict.label, omitted)
+
+
+def _build_faults(evidence: Evidence, kills: KillKind) -> list[Fault]:
+    """Return the faults. One that hits several servers for the same time gets one label."""
+    alike = defaultdict[tuple[Nanos, Nanos, str], list[FaultInterval]](list)
+    for fault in fault_intervals(evidence, kills.words):
+        alike[fault.begin, fault.end, fault.what].append(fault)
+    faults = []
+    for (begin, end, what), found in alike.items():
+        servers = join_with_and(dict.fromkeys(each.server for each in found))
+        details = [_describe_fault_detail(each, kills) for each in found]
+        if len(set(details)) > 1:
+            details = [f"{each.server}: {text}" for each, text in zip(found, details, strict=True) if text]
+        faults.append(Fault(begin, end, servers, f"{servers} {what}".strip(), "\n".join(dict.fromkeys(details))))
+    return faults
 
 
 def _describe_fault_detail(fault: FaultInterval, kills: KillKind) -> str:
@@ -179,33 +210,54 @@ def _describe_fault_detail(fault: FaultInterval, kills: KillKind) -> str:
     return "" if fault.detail == fault.what else fault.detail
 
 
-def _summarize_run(evidence: Evidence, began: Began, capture: Capture | None, server: str) -> str:
+def _summarize_run(evidence: Evidence, began: Began, server: str) -> str:
     numbers = {
         "server": len(evidence.servers),
         "client": len(began.clients),
         "publish": sum(map(len, evidence.publishes.values())),
-        "fault": len(fault_intervals(evidence)),
+        "fault": count_faults(evidence),
     }
     parts = [format_count(number, what) for what, number in numbers.items()]
     parts[0] += f" ({escape_control_chars(server)})" if server else ""
-    if capture is not None:
-        parts.append(format_count(len(capture.messages), "message"))
     return f"{join_with_and(parts)} in {evidence.ended_at / SECOND:.0f} s"
 
 
-def _build_publish_rows(evidence: Evidence, names: _Words, texts: _Words) -> list[Row]:
+def _build_publish_rows(outcomes: Outcomes, names: _Words, texts: _Words) -> list[Row]:
     indexes = {fate: index for index, fate in enumerate(PublishOutcome)}
     rows: list[Row] = []
-    for stream, publishes in evidence.publishes.items():
-        for publish, fate in zip(publishes, publish_outcomes(evidence, stream), strict=True):
-            ended = publish.effective_by if publish.effective_by < NEVER else -1
-            reported = publish.seq, publish.attempts, texts.intern_text(publish.value)
-            rows.append((names.intern_text(publish.client), publish.invoked, ended, indexes[fate], *reported))
+    for publish, fate in outcomes.items():
+        ended = publish.effective_by if publish.effective_by < NEVER else -1
+        reported = publish.seq, publish.attempts, texts.intern_text(publish.value)
+        rows.append((names.intern_text(publish.client), publish.invoked, ended, indexes[fate], *reported))
     return sorted(rows, key=lambda row: row[1])
 
 
-def _build_network_message_rows(capture: Capture, names: _Words, kinds: _Words, texts: _Words) -> list[Row]:
+def _build_delivery_rows(flows: Flows, names: _Words, texts: _Words) -> list[Row]:
+    """Return a row for each delivery. Its publish is the last one with its payload and, if possible, its sequence."""
+    sent = defaultdict[tuple[str, str, int], list[Nanos]](list)
+    for stream in {consumer.partition("/")[0] for consumer in flows.deliveries}:
+        for publish in filter(_may_store_message, flows.list_attempted(stream)):
+            for seq in {publish.seq, 0}:
+                sent[stream, publish.value, seq].append(publish.invoked)
+    rows: list[Row] = []
+    for each in flows.evidence.delivered:
+        stream = each.consumer.partition("/")[0]
+        times = sent.get((stream, each.value, each.seq)) or sent.get((stream, each.value, 0), [])
+        published = times[before - 1] if (before := bisect_right(times, each.at)) else -1
+        receiver = names.intern_text(each.client), names.intern_text(each.consumer)
+        rows.append((each.at, *receiver, each.seq, each.delivery, texts.intern_text(each.value), published))
+    return rows
+
+
+def _may_store_message(publish: Publish) -> bool:
+    return publish.outcome is not Outcome.FAIL and not (publish.duplicate and publish.attempts == 1)
+
+
+def _build_network_message_rows(
+    evidence: Evidence, capture: Capture, names: _Words, kinds: _Words, texts: _Words
+) -> list[Row]:
     """Return one row for each delivered copy of a network message, and one row for each lost message."""
+    downtimes = Downtimes(evidence)
     return [
         (
             m.sent,
@@ -217,7 +269,7 @@ def _build_network_message_rows(capture: Capture, names: _Words, kinds: _Words, 
         )
         for m in capture.messages
         for index in (texts.intern_text(m.frame.text),)
-        for arrival in m.arrivals or (-1,)
+        for arrival in downtimes.list_arrivals(m) or (-1,)
     ]
 
 

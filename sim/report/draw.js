@@ -3,7 +3,8 @@
 
 /** If more than this many messages are in view, the lanes show traffic density instead of one arrow per message. */
 const ARROWS_MAX = 700;
-const GUTTER = 92, MARGIN = 8;
+/** The space for the names on the left grows with them, from its least width to a share of the canvas. */
+const GUTTER_MIN = 92, GUTTER_SHARE = 0.25, MARGIN = 8;
 const FONT = "12px system-ui, sans-serif";
 const FAULT_ROW = 15, SERVER_ROW = 58, CLIENT_ROW = 20, PLOT_ROW = 64, HEAD = 24, GAP = 26;
 const TERMS = ["#2a6fbb", "#b8651b", "#2e8a4f", "#8e5bb5", "#b8447a", "#2b8a90"];
@@ -12,8 +13,21 @@ const KIND_COLORS = {
   rejected: "--lost", routed: "--heal", gossip: "--quiet", publish: "--ok", answer: "--heal", delivery: "--recovered",
   ack: "--duplicate", request: "--refused", session: "--quiet", other: "--quiet",
 };
-/** One entry per publish outcome, in the order of `PublishOutcome` in `outcomes.py`. */
-const FATE_COLORS = ["--ok", "--retried", "--duplicate", "--recovered", "--unknown", "--refused", "--bar2", "--twice", "--lost"];
+/** @typedef {[color: string, shape: "dot" | "square" | "cross" | "bold cross"]} Style */
+/** @type {Record<string, Style>} One entry for each value of `PublishOutcome` in `outcomes.py`. */
+const FATE_STYLES = {
+  "acknowledged": ["--ok", "dot"],
+  "acknowledged after a retry": ["--retried", "square"],
+  "recognised as a duplicate": ["--duplicate", "dot"],
+  "unanswered, but stored": ["--recovered", "dot"],
+  "unanswered, not stored": ["--ink", "cross"],
+  "unanswered": ["--unknown", "cross"],
+  "refused": ["--refused", "cross"],
+  "acknowledged and later removed": ["--bar2", "dot"],
+  "stored twice": ["--twice", "cross"],
+  "acknowledged and lost on the way to a copy": ["--cut", "cross"],
+  "acknowledged and lost": ["--lost", "bold cross"],
+};
 
 /** @typedef {{y: number, height: number, name: string}} Row */
 /** @typedef {{faults: Fault[][], top: number, servers: Row[], clients: Row[], plots: Row[], height: number}} Layout */
@@ -57,6 +71,9 @@ class Painter {
   constructor(canvas) {
     this.canvas = canvas;
     this.width = 0;
+    this.gutter = GUTTER_MIN;
+    /** The label of each server and client. @type {Map<string, string>} */
+    this.labels = new Map();
     /** @type {Mark[]} */
     this.marks = [];
     /** Callbacks that draw labels on top of the arrows. @type {(() => void)[]} */
@@ -73,7 +90,12 @@ class Painter {
    */
   arrange(run, width) {
     this.pen.font = FONT;
-    const x = (/** @type {number} */ at) => GUTTER + at * (width - GUTTER - MARGIN) / run.ended;
+    const used = new Set([...run.publishes.map((row) => row[CLIENT]), ...run.deliveries.map((row) => row[TAKER])]);
+    const names = [...new Set([...run.servers, ...run.clients, ...[...used].map((place) => run.names[place])])];
+    const widest = Math.max(...names.map((name) => this.measure(name))) + MARGIN;
+    this.gutter = Math.max(GUTTER_MIN, Math.min(widest, width * GUTTER_SHARE));
+    this.labels = abbreviate(names, (text) => this.measure(text) <= this.gutter - 4);
+    const x = (/** @type {number} */ at) => this.gutter + at * (width - this.gutter - MARGIN) / run.ended;
     const faults = packed(run.faults, (fault) => {
       const label = this.measure(fault.text) + MARGIN, left = Math.min(x(fault.begin), width - label);
       return [left, Math.max(x(fault.end), left + label)];
@@ -85,7 +107,6 @@ class Painter {
     const servers = rows(run.servers, run.servers.length > 12 ? 30 : SERVER_ROW);
     const clients = rows(run.messages.length ? run.clients : [], CLIENT_ROW);
     y += GAP;
-    const used = new Set([...run.publishes.map((row) => row[CLIENT]), ...run.deliveries.map((row) => row[TAKER])]);
     const plots = rows([...used].map((place) => run.names[place]).sort(), used.size > 8 ? 36 : PLOT_ROW);
     return {faults, top, servers, clients, plots, height: y + 8};
   }
@@ -123,7 +144,7 @@ class Painter {
     this.pen.setTransform(ratio, 0, 0, ratio, 0, 0);
     this.pen.font = FONT;
     this.pen.textBaseline = "middle";
-    this.scale = (width - GUTTER - MARGIN) / (view.end - view.begin);
+    this.scale = (width - this.gutter - MARGIN) / (view.end - view.begin);
     this.axis(scene);
     this.faults(scene);
     this.clipped(() => scene.layout.servers.forEach((row) => this.server(scene, row)));
@@ -138,14 +159,14 @@ class Painter {
 
   /** @param {Scene} scene @param {number} at */
   x(scene, at) {
-    return GUTTER + (at - scene.view.begin) * (this.scale ?? 1);
+    return this.gutter + (at - scene.view.begin) * (this.scale ?? 1);
   }
 
   /** Call `draw` with clipping, so that it cannot paint over the names on the left. @param {() => void} draw */
   clipped(draw) {
     this.pen.save();
     this.pen.beginPath();
-    this.pen.rect(GUTTER, 0, this.width - GUTTER, this.canvas.height);
+    this.pen.rect(this.gutter, 0, this.width - this.gutter, this.canvas.height);
     this.pen.clip();
     draw();
     this.pen.restore();
@@ -161,11 +182,11 @@ class Painter {
   axis(scene) {
     const {view, layout} = scene;
     this.pen.fillStyle = this.color("--line");
-    for (const at of ticks(view, Math.max(2, (this.width - GUTTER) / 110))) {
+    for (const at of ticks(view, Math.max(2, (this.width - this.gutter) / 110))) {
       const x = this.x(scene, at);
       this.pen.fillRect(x, HEAD - 6, 1, layout.height);
     }
-    for (const at of ticks(view, Math.max(2, (this.width - GUTTER) / 110))) {
+    for (const at of ticks(view, Math.max(2, (this.width - this.gutter) / 110))) {
       const label = moment(at, view.end - view.begin), x = this.x(scene, at) + 3;
       if (x + this.measure(label) <= this.width) this.text(label, x, 10, "--quiet");
     }
@@ -181,7 +202,7 @@ class Painter {
       }
       const seen = (/** @type {Fault} */ fault) => fault.begin <= scene.view.end && fault.end >= scene.view.begin;
       const leftOf = (/** @type {Fault} */ fault) =>
-        Math.max(GUTTER, Math.min(this.x(scene, fault.begin), this.width - this.measure(fault.text) - MARGIN));
+        Math.max(this.gutter, Math.min(this.x(scene, fault.begin), this.width - this.measure(fault.text) - MARGIN));
       layout.faults.forEach((row, place) => row.filter(seen).forEach((fault, index, shown) => {
         const x = this.x(scene, fault.begin), width = Math.max(2, this.x(scene, fault.end) - x);
         const y = HEAD + place * FAULT_ROW;
@@ -210,7 +231,7 @@ class Painter {
       this.pen.fillStyle = role === "leader" ? TERMS[term % TERMS.length] : colors[/** @type {"up"} */ (role)];
       this.pen.fillRect(x, row.y, Math.max(1, width - 1), bar);
       const said = role === "leader" ? [`leader, term ${term}`, `term ${term}`, `${term}`] : role === "up" ? [] : [role];
-      const left = Math.max(x, GUTTER), room = Math.min(this.width, x + width) - left;
+      const left = Math.max(x, this.gutter), room = Math.min(this.width, x + width) - left;
       const fits = said.find((text) => this.measure(text) + 8 < room);
       if (fits) this.words.push(() => this.text(fits, left + 4, row.y + bar / 2, role === "leader" ? "#ffffff" : "--ink"));
     }
@@ -264,7 +285,7 @@ class Painter {
   /** @param {number} y */
   lifeline(y) {
     this.pen.fillStyle = this.color("--line");
-    this.pen.fillRect(GUTTER, y, this.width - GUTTER, 1);
+    this.pen.fillRect(this.gutter, y, this.width - this.gutter, 1);
   }
 
   /** @param {Scene} scene */
@@ -333,35 +354,32 @@ class Painter {
   plots(scene) {
     const {run, layout, selection, view} = scene;
     const rows = Object.fromEntries(layout.plots.map((row) => [row.name, row]));
-    /** @type {Map<number, number>} The time of the first publish of each sequence. */
-    const stored = new Map();
-    for (const row of run.publishes) if (!stored.has(row[SEQUENCE])) stored.set(row[SEQUENCE], row[INVOKED]);
     this.clipped(() => {
       layout.plots.forEach((row) => this.lifeline(row.y + row.height - 4));
       run.publishes.forEach((publish, place) => {
         if (!selection.publishes[place] || publish[INVOKED] < view.begin || publish[INVOKED] > view.end) return;
         const took = publish[COMPLETED] < 0 ? Infinity : publish[COMPLETED] - publish[INVOKED];
         const row = rows[run.names[publish[CLIENT]]];
-        this.dot(this.x(scene, publish[INVOKED]), depth(row, took), publish[FATE], "publish", place);
+        this.dot(this.x(scene, publish[INVOKED]), depth(row, took), FATE_STYLES[run.fates[publish[FATE]]], "publish", place);
       });
       run.deliveries.forEach((delivery, place) => {
         if (!selection.deliveries[place] || delivery[AT] < view.begin || delivery[AT] > view.end) return;
-        const took = delivery[AT] - (stored.get(delivery[STORED]) ?? delivery[AT]);
-        const again = delivery[DELIVERY] > 1 ? 1 : 3;
-        this.dot(this.x(scene, delivery[AT]), depth(rows[run.names[delivery[TAKER]]], took), again, "delivery", place);
+        const took = delivery[PUBLISHED] < 0 ? 0 : delivery[AT] - delivery[PUBLISHED];
+        const style = /** @type {Style} */ (delivery[DELIVERY] > 1 ? ["--retried", "square"] : ["--recovered", "dot"]);
+        this.dot(this.x(scene, delivery[AT]), depth(rows[run.names[delivery[TAKER]]], took), style, "delivery", place);
       });
     });
   }
 
-  /** @param {number} x @param {number} y @param {number} fate @param {Mark["kind"]} kind @param {number} row */
-  dot(x, y, fate, kind, row) {
-    this.pen.fillStyle = this.pen.strokeStyle = this.color(FATE_COLORS[fate]);
-    if (fate === 0 || fate === 2 || fate === 3 || fate === 6) {
+  /** @param {number} x @param {number} y @param {Style} style @param {Mark["kind"]} kind @param {number} row */
+  dot(x, y, [color, shape], kind, row) {
+    this.pen.fillStyle = this.pen.strokeStyle = this.color(color);
+    if (shape === "dot") {
       this.pen.fillRect(x - 1.5, y - 1.5, 3, 3);
-    } else if (fate === 1) {
+    } else if (shape === "square") {
       this.pen.fillRect(x - 3, y - 3, 6, 6);
     } else {
-      this.pen.lineWidth = fate === 8 ? 3 : 2;
+      this.pen.lineWidth = shape === "bold cross" ? 3 : 2;
       this.pen.beginPath();
       this.pen.moveTo(x - 4, y - 4);
       this.pen.lineTo(x + 4, y + 4);
@@ -376,7 +394,7 @@ class Painter {
   titles(scene) {
     const {layout, run} = scene;
     const name = (/** @type {Row} */ row, /** @type {number} */ y) =>
-      this.text(this.shortened(row.name, GUTTER - 4), 2, y, "--ink");
+      this.text(this.labels.get(row.name) ?? row.name, 2, y, "--ink");
     this.text("faults", 2, HEAD + 8, "--quiet");
     this.text(run.messages.length ? "servers and the messages between them" : "servers", 2, layout.top - 14, "--quiet");
     for (const row of layout.servers) name(row, row.y + 9);
@@ -388,7 +406,9 @@ class Painter {
     for (const row of layout.plots) {
       name(row, row.y + row.height / 2 + 3);
       if (row.height < 50) continue;
-      for (const took of [MILLISECOND, SECOND]) this.text(took === SECOND ? "1 s" : "1 ms", 58, depth(row, took), "--quiet");
+      for (const took of [MILLISECOND, SECOND]) {
+        this.text(took === SECOND ? "1 s" : "1 ms", this.gutter - 34, depth(row, took), "--quiet");
+      }
     }
   }
 

@@ -5,14 +5,15 @@
 /** @typedef {{begin: number, end: number}} View  The visible time range, in nanoseconds. */
 /** @typedef {{spans: [number, number, string, number][], cuts: [number, number][], log: number[][]}} ServerLane */
 /** @typedef {{begin: number, end: number, server: string, text: string, detail: string}} Fault */
-/** @typedef {{id: string, title: string, kind: string, examined: number, findings: string[], note: string, word: string}} Property */
+/** @typedef {{id: string, title: string, kind: string, examined: number, findings: string[], note: string, word: string, omitted: number}} Property */
 /**
  * @typedef {{
  *   scenario: string, question: string, seed: number, ended: number, quiet: number,
  *   servers: string[], clients: string[], names: string[], kinds: string[], texts: string[], fates: string[],
  *   faults: Fault[], groups: Record<string, Record<string, ServerLane>>,
  *   publishes: number[][], messages: number[][], deliveries: number[][], verdict: string, properties: Property[],
- *   facts: string, summary: string, headline: string,
+ *   facts: string, summary: string, headline: string, tone: string, harm: string, cause: string,
+ *   command: string, plan: string, command_note: string,
  * }} Content
  */
 /** @typedef {{messages: Uint8Array, publishes: Uint8Array, deliveries: Uint8Array, found: number}} Found */
@@ -23,7 +24,7 @@ const MILLISECOND = 1e6;
 /** The column indexes within each type of row. */
 const SENT = 0, ARRIVED = 1, SOURCE = 2, TARGET = 3, KIND = 4, TEXT = 5;
 const CLIENT = 0, INVOKED = 1, COMPLETED = 2, FATE = 3, SEQUENCE = 4, ATTEMPTS = 5, VALUE = 6;
-const AT = 0, TAKER = 1, CONSUMER = 2, STORED = 3, DELIVERY = 4, BODY = 5;
+const AT = 0, TAKER = 1, CONSUMER = 2, STORED = 3, DELIVERY = 4, BODY = 5, PUBLISHED = 6;
 
 /**
  * Decode the data embedded in the page, which is compressed JSON encoded as base64.
@@ -52,9 +53,11 @@ function select(run, query, hidden) {
   const found = (/** @type {string[]} */ texts) =>
     words.map((word) => texts.map((text) => hasWord(text.toLowerCase(), word)));
   const names = found(run.names), kinds = found(run.kinds), texts = found(run.texts), fates = found(run.fates);
+  const answers = words.map((_, word) => findAnswers(run, texts[word]));
   const messages = Uint8Array.from(run.messages, (row) =>
     Number(shownKind[row[KIND]] && words.every((_, word) =>
-      names[word][row[SOURCE]] || names[word][row[TARGET]] || kinds[word][row[KIND]] || texts[word][row[TEXT]])));
+      names[word][row[SOURCE]] || names[word][row[TARGET]] || kinds[word][row[KIND]] || texts[word][row[TEXT]] ||
+      answers[word].has(row[TEXT]))));
   const publishes = Uint8Array.from(run.publishes, (row) =>
     Number(shownFate[row[FATE]] && words.every((_, word) =>
       names[word][row[CLIENT]] || fates[word][row[FATE]] || texts[word][row[VALUE]])));
@@ -62,6 +65,21 @@ function select(run, query, hidden) {
     Number(words.every((_, word) =>
       names[word][row[TAKER]] || names[word][row[CONSUMER]] || texts[word][row[BODY]])));
   return {messages, publishes, deliveries, found: sum(messages) + sum(publishes) + sum(deliveries)};
+}
+
+/**
+ * Return the texts of the responses to the matching publishes. An acknowledgement repeats only the reply subject.
+ * @param {Content} run
+ * @param {boolean[]} matches  whether each text matches
+ * @returns {Set<number>}
+ */
+function findAnswers(run, matches) {
+  const inboxes = (/** @type {number[]} */ row) => run.texts[row[TEXT]].match(/_INBOX\.[\w.-]+/g) ?? [];
+  const isKind = (/** @type {number[]} */ row, /** @type {string[]} */ ...kinds) => kinds.includes(run.kinds[row[KIND]]);
+  const awaited = new Set(run.messages.filter((row) => matches[row[TEXT]] && isKind(row, "publish")).flatMap(inboxes));
+  const isAnswer = (/** @type {number[]} */ row) =>
+    isKind(row, "answer", "routed") && inboxes(row).some((inbox) => awaited.has(inbox));
+  return new Set(awaited.size ? run.messages.filter(isAnswer).map((row) => row[TEXT]) : []);
 }
 
 /**
@@ -181,6 +199,9 @@ function streamOf(group) {
   return group.replace(/^[^/]*\//, "").replace(/-[^-]*$/, "");
 }
 
+/** @type {WeakMap<Content, Set<string>>} */
+const publishedValues = new WeakMap();
+
 /**
  * Split a violation text into plain text, message values and times. The page turns the values and times into links.
  * @param {Content} run
@@ -188,21 +209,49 @@ function streamOf(group) {
  * @returns {{text: string, value?: string, at?: number}[]}
  */
 function linked(run, sentence) {
-  const values = new Set(run.publishes.map((row) => run.texts[row[VALUE]]));
-  return sentence.split(/(\d+\.\d{3} s\b|[\w.-]*[\w-])/).filter(Boolean).map((text) => {
+  const values = publishedValues.get(run) ?? new Set(run.publishes.map((row) => run.texts[row[VALUE]]));
+  publishedValues.set(run, values);
+  // The value after "publish" can contain any character. Elsewhere, a value ends at a space or a punctuation mark.
+  const parts = sentence.split(/(?<=\bpublish )(.+?)(?= (?:on \S+ )?by )/).flatMap((part) =>
+    values.has(part) ? [part] : part.split(/(\d+\.\d{3} s\b|[^\s,;:()'"]*[^\s,;:()'".])/));
+  return parts.filter(Boolean).map((text) => {
     if (/^\d+\.\d{3} s$/.test(text)) return {text, at: parseFloat(text) * SECOND};
     return values.has(text) ? {text, value: text} : {text};
   });
 }
 
 /**
- * Return the time range of an operation, from its first publish to its last response.
+ * Return the time range of an operation. If several publishes have its value, choose the one nearest to `near`.
  * @param {Content} run
  * @param {string} value
+ * @param {number} [near]
  * @returns {View}
  */
-function lifetime(run, value) {
-  const rows = run.publishes.filter((row) => run.texts[row[VALUE]] === value);
-  const begin = Math.min(...rows.map((row) => row[INVOKED]));
-  return {begin, end: Math.max(...rows.map((row) => Math.max(row[COMPLETED], row[INVOKED])))};
+function lifetime(run, value, near = 0) {
+  const distance = (/** @type {number[]} */ row) => Math.abs(row[INVOKED] - near);
+  const row = run.publishes.filter((each) => run.texts[each[VALUE]] === value)
+    .reduce((best, each) => distance(each) < distance(best) ? each : best);
+  return {begin: row[INVOKED], end: Math.max(row[COMPLETED], row[INVOKED])};
+}
+
+/**
+ * Return a label for each name that `fits`. A name loses its end, or its start if that keeps it apart from the others.
+ * @param {string[]} names
+ * @param {(text: string) => boolean} fits
+ * @returns {Map<string, string>}
+ */
+function abbreviate(names, fits) {
+  const cut = (/** @type {string} */ name, /** @type {(letters: string[], kept: number) => string} */ shorten) => {
+    if (fits(name)) return name;
+    const letters = Array.from(new Intl.Segmenter().segment(name), (each) => each.segment);
+    let kept = Math.min(letters.length - 1, 80);
+    while (kept > 1 && !fits(shorten(letters, kept))) kept--;
+    return shorten(letters, kept);
+  };
+  const heads = names.map((name) => cut(name, (letters, kept) => `${letters.slice(0, kept).join("")}…`));
+  const tails = names.map((name) => cut(name, (letters, kept) => `…${letters.slice(-kept).join("")}`));
+  const isUnique = (/** @type {string[]} */ labels, /** @type {number} */ place) =>
+    labels.indexOf(labels[place]) === labels.lastIndexOf(labels[place]);
+  return new Map(names.map((name, place) => [name, [heads, tails].find((labels) => isUnique(labels, place))?.[place] ??
+    cut(name, (letters, kept) => `${letters.slice(0, kept).join("")}… ${place + 1}`)]));
 }

@@ -39,40 +39,75 @@ class Page {
       this.groups.append(made("option", shown, /** @type {any} */ ({value: name})));
     }
     this.legend("kinds", this.run.kinds, (kind) => /** @type {Record<string, string>} */ (KIND_COLORS)[kind]);
-    const fates = new Set(this.run.publishes.map((row) => this.run.fates[row[FATE]]));
-    this.legend("fates", [...fates], (fate) => FATE_COLORS[this.run.fates.indexOf(fate)]);
+    const counts = this.run.fates.map(() => 0);
+    for (const row of this.run.publishes) counts[row[FATE]]++;
+    const count = (/** @type {string} */ fate) => counts[this.run.fates.indexOf(fate)];
+    this.legend("fates", this.run.fates.filter(count), (fate) => FATE_STYLES[fate][0], count);
     this.listen();
     this.draw();
   }
 
+  /** Fill the first screen with the verdict, the server, the harm, the cause and the command. */
   introduce() {
-    const {run} = this;
-    byId("title").textContent = escaped(`${run.headline} (${run.scenario}, seed ${run.seed})`);
+    const {run} = this, [word, ...rest] = run.headline.split(": ");
+    byId("title").append(made("span", word, {className: `badge ${run.tone}`}), ` ${escaped(rest.join(": "))}`);
     byId("question").textContent = escaped(run.question);
-    byId("facts").textContent = run.facts;
+    byId("facts").textContent = escaped(`${run.scenario}, seed ${run.seed}: ${run.facts}`);
+    const worst = run.properties.find((property) => property.findings.length);
+    /** @type {[string, string, (string | Node)[]][]} */
+    const rows = [
+      ["Harm", "harm", run.harm ? [escaped(run.harm)] : []],
+      ["Cause", "cause", run.cause ? [escaped(run.cause)] : []],
+      ["Violation", "violation", worst ? this.finding(worst, worst.findings[0]) : []],
+      ["Repeat", "repeat", this.repetition()],
+    ];
+    for (const [title, id, parts] of rows.filter(([, , parts]) => parts.length)) {
+      const value = made("dd", "", {id});
+      value.append(...parts);
+      byId("overview").append(made("dt", title), value);
+    }
   }
 
-  /** List the violations, with links to the operations and times that each violation mentions. */
+  /** Return the command that repeats the run, and offer the plan that it needs. @returns {(string | Node)[]} */
+  repetition() {
+    const {command, plan, command_note: note} = this.run;
+    /** @type {(string | Node)[]} */
+    const parts = command ? [made("code", command), " "] : [];
+    if (plan) {
+      const href = URL.createObjectURL(new Blob([plan], {type: "application/yaml"}));
+      parts.push(made("a", "save plan.yaml", /** @type {any} */ ({href, download: "plan.yaml"})), " ");
+      // A notebook's frame forbids downloads, so the page also has the plan as text.
+      byId("plan").hidden = false;
+      byId("plan").lastElementChild?.append(escaped(plan));
+    }
+    return note ? [...parts, note] : parts;
+  }
+
+  /** Return a violation, with links to its operations and times. @param {Property} property @param {string} text */
+  finding(property, text) {
+    const parts = linked(this.run, text), group = groupOf(this.run, text);
+    const timeAfter = (/** @type {number} */ place) => parts.slice(place).find((part) => part.at !== undefined)?.at;
+    return [`${escaped(property.id)}: `, ...parts.map((part, place) => this.link(part, group, timeAfter(place)))];
+  }
+
+  /** List the violations, with the worst first, and all properties. */
   showVerdicts() {
     const {run} = this, place = byId("verdicts");
     const broken = run.properties.filter((property) => property.kind !== "ok");
-    const line = made("p", "");
-    line.append(made("span", run.headline.split(":")[0], {className: broken.length ? "badge bad" : "badge"}), " ",
-      run.summary + (broken.length ? ":" : ""));
-    place.append(line);
+    place.append(made("p", run.summary.replace(/^./, (letter) => letter.toUpperCase()) + (broken.length ? ":" : ".")));
     const list = document.createElement("ul");
     for (const property of broken) {
       const [first, ...rest] = property.findings.map((finding) => {
-        const item = made("li", `${property.id}: `, {title: property.title});
-        item.append(...linked(run, finding).map((part) => this.link(part, groupOf(run, finding))));
+        const item = made("li", "", {title: property.title});
+        item.append(...this.finding(property, finding));
         return item;
       });
       if (!first) continue;
       list.append(first);
       if (!rest.length) continue;
       const fold = made("details", ""), others = made("ul", "");
-      others.append(...rest);
-      fold.append(made("summary", `${rest.length} more of ${property.id}`), others);
+      others.append(...rest, ...property.omitted ? [made("li", `and ${property.omitted.toLocaleString("en")} more`)] : []);
+      fold.append(made("summary", `${(rest.length + property.omitted).toLocaleString("en")} more of ${property.id}`), others);
       first.append(fold);
     }
     const table = document.createElement("table");
@@ -92,13 +127,14 @@ class Page {
    * Return a part of a violation. A link shows its operation or its time in the lanes of the violation's group.
    * @param {{text: string, value?: string, at?: number}} part
    * @param {string | undefined} group
+   * @param {number | undefined} near  the time that the violation gives for the operation
    */
-  link({text, value, at}, group) {
+  link({text, value, at}, group, near) {
     if (value === undefined && at === undefined) return escaped(text);
     const open = (/** @type {Event} */ event) => {
       event.preventDefault();
       this.groups.value = group ?? this.groups.options[0].value;
-      if (value !== undefined) this.follow(value);
+      if (value !== undefined) this.follow(value, near);
       if (at !== undefined) {
         this.search("");
         this.show({begin: at - SECOND, end: at + SECOND});
@@ -112,13 +148,14 @@ class Page {
    * @param {string} place
    * @param {string[]} names
    * @param {(name: string) => string} color
+   * @param {(name: string) => number} [count]
    */
-  legend(place, names, color) {
+  legend(place, names, color, count) {
     for (const name of names) {
       const chip = made("button", "", {className: "chip", title: "show or hide"});
       const box = document.createElement("i");
       box.style.background = `var(${color(name)})`;
-      chip.append(box, name);
+      chip.append(box, count ? `${name} (${count(name).toLocaleString("en")})` : name);
       chip.setAttribute("aria-pressed", String(!this.hidden.has(name)));
       chip.onclick = () => {
         if (!this.hidden.delete(name)) this.hidden.add(name);
@@ -136,9 +173,9 @@ class Page {
     this.draw();
   }
 
-  /** Show the path of one message through the cluster. @param {string} value */
-  follow(value) {
-    const {begin, end} = lifetime(this.run, value), margin = Math.max(4 * MILLISECOND, (end - begin) * 0.2);
+  /** Show the path of one message through the cluster. @param {string} value @param {number} [near] */
+  follow(value, near) {
+    const {begin, end} = lifetime(this.run, value, near), margin = Math.max(4 * MILLISECOND, (end - begin) * 0.2);
     this.search(value);
     this.show({begin: begin - margin, end: end + 2 * margin});
   }
@@ -166,8 +203,11 @@ class Page {
     const middle = whole && direction > 0 ? -1 : (this.view.begin + this.view.end) / 2;
     const begins = this.run.faults.map((fault) => fault.begin);
     const next = direction > 0 ? begins.find((at) => at > middle + least) : begins.reverse().find((at) => at < middle - least);
-    const half = Math.min(5 * SECOND, (this.view.end - this.view.begin) / 2);
-    if (next !== undefined) this.show({begin: next - half, end: next + half});
+    if (next === undefined) return;
+    // A filter and its close view belong to one operation, and would hide what the fault did.
+    const half = Math.min(5 * SECOND, this.filter.value ? Infinity : (this.view.end - this.view.begin) / 2);
+    this.search("");
+    this.show({begin: next - half, end: next + half});
   }
 
   /** Schedule a redraw for the next animation frame. Repeated calls cause only one redraw. */
@@ -222,7 +262,7 @@ class Page {
 
   /** Zoom around the pointer, unless the pointer is over the row names. @param {WheelEvent} event */
   wheel(event) {
-    if (event.offsetX < GUTTER) return;
+    if (event.offsetX < this.painter.gutter) return;
     event.preventDefault();
     if (event.shiftKey || Math.abs(event.deltaX) > Math.abs(event.deltaY)) {
       this.move((event.deltaX || event.deltaY) / 1000);
@@ -233,14 +273,14 @@ class Page {
 
   /** @param {MouseEvent} event */
   time(event) {
-    return this.view.begin + (event.offsetX - GUTTER) / (this.painter.scale ?? 1);
+    return this.view.begin + (event.offsetX - this.painter.gutter) / (this.painter.scale ?? 1);
   }
 
   /** Describe the item under the pointer, or pan the view while dragging. @param {PointerEvent} event */
   point(event) {
     if (event.buttons === 1 && event.movementX) {
       this.dragged = true;
-      this.move(-event.movementX / (this.canvas.clientWidth - GUTTER));
+      this.move(-event.movementX / (this.canvas.clientWidth - this.painter.gutter));
     }
     const hint = byId("hint"), text = escaped(this.told(event));
     hint.hidden = !text;
@@ -259,12 +299,13 @@ class Page {
     const mark = this.painter.near(event.offsetX, event.offsetY), pinned = byId("pinned");
     pinned.textContent = escaped(this.told(event));
     pinned.hidden = !pinned.textContent;
-    if (mark?.kind === "publish") this.follow(this.run.texts[this.run.publishes[mark.row][VALUE]]);
+    const row = mark?.kind === "publish" && this.run.publishes[mark.row];
+    if (row) this.follow(this.run.texts[row[VALUE]], row[INVOKED]);
   }
 
   /** @param {MouseEvent} event */
   told(event) {
-    if (event.offsetX < GUTTER) return "";
+    if (event.offsetX < this.painter.gutter) return "";
     const mark = this.painter.near(event.offsetX, event.offsetY);
     return mark ? describe(this.run, mark.kind, mark.row) : this.surroundings(this.time(event), event.offsetY);
   }
@@ -299,7 +340,8 @@ function describe(run, kind, place) {
   if (kind === "delivery") {
     const row = run.deliveries[place];
     return `${run.texts[row[BODY]]} delivered to ${run.names[row[TAKER]]} through ${run.names[row[CONSUMER]]}\n` +
-      `at ${moment(row[AT], 0)}, sequence ${row[STORED]}, delivery number ${row[DELIVERY]}`;
+      `at ${moment(row[AT], 0)}, sequence ${row[STORED]}, delivery number ${row[DELIVERY]}` +
+      (row[PUBLISHED] < 0 ? "" : `, ${duration(row[AT] - row[PUBLISHED])} after its publish`);
   }
   const row = run.publishes[place];
   const end = row[COMPLETED] < 0 ? "never answered" : `answered after ${duration(row[COMPLETED] - row[INVOKED])}`;

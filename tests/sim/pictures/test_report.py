@@ -27,7 +27,8 @@ PLAN: Final = Plan(heal_ms=28_000, end_ms=40_000, faults=(Kill(20_000, 3_000), B
 
 LOGIC: Final = """
 import assert from "node:assert/strict";
-const run = JSON.parse(process.argv[1]);
+import {readFileSync} from "node:fs";
+const run = JSON.parse(readFileSync(0, "utf-8"));
 const all = new Set(), count = (query, hidden = all) => select(run, query, hidden).found;
 const rows = run.messages.length + run.publishes.length + run.deliveries.length;
 assert.equal(count(""), rows);
@@ -42,6 +43,12 @@ assert.deepEqual(zoomed({begin: 0, end: 100e6}, 0.5, 0, 1e9), {begin: 0, end: 50
 assert.deepEqual(zoomed({begin: 0, end: 1e9}, 2, 5e8, 1e9), {begin: 0, end: 1e9}, "never more than the run");
 assert.deepEqual(ticks({begin: 0, end: 10e9}, 5), [0, 2e9, 4e9, 6e9, 8e9, 10e9]);
 assert.deepEqual([moment(12.3456789e9, 1e6), duration(1500), duration(2.5e9)], ["12.345679 s", "1.5 µs", "2.50 s"]);
+const names = ["заказ-1", "a (new) order"];
+const named = {publishes: names.map((_, place) => [0, 0, 0, 0, 0, 0, place]), texts: names};
+assert.deepEqual(linked(named, "publish a (new) order on s by p1, after заказ-1.")
+  .flatMap((part) => part.value ?? []), ["a (new) order", "заказ-1"]);
+assert.deepEqual([...abbreviate(["east-orders", "orders-east", "orders-west", "long-1-long", "long-2-long"],
+  (text) => text.length < 6).values()], ["east…", "…east", "…west", "lo… 4", "lo… 5"]);
 const {begin, end} = lifetime(run, "p1-1");
 assert.ok(begin >= 0 && end > begin);
 console.log("all is well");
@@ -73,7 +80,7 @@ def test_report_shows_publishes_lanes_and_faults_from_the_history() -> None:
 
     assert [(row[1], row[2], shown.fates[row[3]], shown.texts[row[6]]) for row in shown.publishes] == [
         (2, 5, PublishOutcome.ACKNOWLEDGED, "v1"),
-        (6, -1, PublishOutcome.UNKNOWN, "v2"),
+        (6, -1, PublishOutcome.NOT_STORED, "v2"),
     ]
     assert shown.groups["g"]["n1"] == ServerLane(((0, 1, "up", 0), (1, 20, "leader", 4)), (), [])
     assert [(fault.begin, fault.end, fault.text) for fault in shown.faults] == [(8, 20, "n2 killed")]
@@ -118,7 +125,7 @@ def test_log_that_survives_a_kill_does_not_drop() -> None:
 
 def test_duplicated_and_lost_packets_each_get_a_row() -> None:
     """A message that arrived twice has two rows, and one that was lost has one without arrival."""
-    outcome = run(SCENARIOS["raft_group"], 1, PLAN, capture=True)
+    outcome = run(SCENARIOS["raft_group"], 1, msgspec.structs.replace(PLAN, faults=PLAN.faults[1:]), capture=True)
     capture = outcome.history.capture
     assert capture is not None
     rows = build_report_data(outcome.history, CheckResult(())).messages
@@ -141,7 +148,8 @@ def test_page_script_filters_zooms_and_links_under_node() -> None:
     program = (Path(str(page.__file__)).parent / page.SCRIPTS[0]).read_text("utf-8") + LOGIC
     data = msgspec.json.encode(filmed()).decode()
     done = subprocess.run(
-        ["node", "--input-type=module", "--eval", program, data],
+        ["node", "--input-type=module", "--eval", program],
+        input=data,
         capture_output=True,
         text=True,
         timeout=60,
@@ -167,9 +175,9 @@ def test_page_supports_links_zoom_and_hover_in_a_browser(tmp_path: Path) -> None
         reader.frame()
         assert reader.ask("document.getElementById('question').textContent") == "Is it <safe> & sound?"
         assert reader.ask("document.querySelector('.badge').textContent") == "failed"
-        assert reader.ask("document.querySelector('#verdicts p').textContent") == "failed one of many is broken:"
+        assert reader.ask("document.querySelector('#verdicts p').textContent") == "One of many is broken:"
         assert str(reader.ask("document.getElementById('facts').textContent")).startswith(
-            "3 servers (refjs), 2 clients, "
+            "raft_group, seed 1: 3 servers (refjs), 2 clients, "
         )
         assert view(reader) == (0.0, 40.0)
 
