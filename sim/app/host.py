@@ -144,6 +144,7 @@ class AppHost:
                 outcome, detail, ended_at = self._ending
                 events = tuple(each for each in self._journal.list_events() if each.at <= ended_at)
                 digest, services = self._journal.digest.hexdigest(), tuple(self._services)
+                annotations = self._journal.annotate(ended_at)
                 self._cancel_tasks()
             finally:
                 scheduler.thread_id = 0
@@ -153,7 +154,7 @@ class AppHost:
             detail = "the service ended before --stop-after"
         if (error := scheduler.internal_error or self._refusal) is not None:
             raise error
-        return AppRan(world.now, outcome, detail, ended_at, digest, services, events)
+        return AppRan(world.now, outcome, detail, ended_at, digest, services, events, annotations=annotations)
 
     def _patch_runtime_environment(self, arguments: tuple[str, ...]) -> None:
         stack, urls = self._stack, ",".join(server_urls(self._servers))

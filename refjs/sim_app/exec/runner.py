@@ -107,7 +107,7 @@ async def run_program(hub: Hub, command: str, plan: ProgramPlan, limit: TimeLimi
         injector, outcome = program.injector, "returned" if kind is Kind.OK else "exception"
         now, used = injector.journal.clock(), tuple(sorted(sandbox.used_guarantees))
         ran = AppRan(now, outcome, detail, now, "", (), injector.journal.list_events(), used)
-        ran = replace(ran, known_bugs=tuple(sandbox.list_known_bugs()))
+        ran = replace(ran, known_bugs=tuple(sandbox.list_known_bugs()), annotations=injector.journal.annotate(now))
         played = replace(plan, faults=tuple(injector.hits))
         conduct = injector.journal.readers.list_conduct()
         return ProgramRun(played, kind, ran, injector.hits, injector.moments, tests, conduct, program.exit_code or 0)

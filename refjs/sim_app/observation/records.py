@@ -19,6 +19,15 @@ class AppEvent(msgspec.Struct, frozen=True, array_like=True):
 
 
 @final
+class Annotations(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Additions to the timeline of an application. They are derived from its traffic, which the digest covers."""
+
+    names: dict[int, str] = {}
+    """The name of the connection of each event, by the event's index."""
+    expiries: tuple[AppEvent, ...] = ()
+
+
+@final
 class AppRan(msgspec.Struct, frozen=True, tag="application", omit_defaults=True):
     """A user's application has ended. ``digest`` covers every byte that it sent and received, and the times.
 
@@ -39,3 +48,5 @@ class AppRan(msgspec.Struct, frozen=True, tag="application", omit_defaults=True)
     """Describes a consumer, a watcher or a task that has stopped for good, although it does not without faults."""
     known_bugs: tuple[str, ...] = ()
     """The bugs of the nats-server release that concern the application's streams, and that a run may not show."""
+    annotations: Annotations | None = None
+    """The history's fingerprint leaves these out."""

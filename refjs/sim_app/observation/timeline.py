@@ -4,8 +4,10 @@ import re
 from collections import Counter
 from typing import Final
 
+from msgspec.structs import replace
+
 from refjs.core.types.units import SECOND, Nanos
-from refjs.sim_app.observation.records import AppEvent, AppRan
+from refjs.sim_app.observation.records import Annotations, AppEvent, AppRan
 
 LINES_MAX: Final = 10
 _WORD: Final = re.compile(r"\w+(?:[-./]\w+)*")
@@ -21,11 +23,36 @@ def format_timeline(ran: AppRan, faults: list[tuple[Nanos, str]], *, is_whole: b
     lines = lines if is_whole else lines[: LINES_MAX // 2]
     failures = [each for each in (ran.stall, "" if ran.outcome == "returned" else ran.detail) if each]
     endings = [f"FAILED {each}" for each in failures] or ["main returns" if ran.outcome == "returned" else "FAILED"]
-    events = list(ran.events) if is_whole else _select_relevant_events(ran, LINES_MAX - len(endings) - len(lines))
+    annotations = ran.annotations or Annotations()
+    ran = replace(ran, events=tuple(_name_event(each, annotations.names.get(n)) for n, each in enumerate(ran.events)))
+    if is_whole:
+        events = [*annotations.expiries, *ran.events]
+    else:
+        count = LINES_MAX - len(endings) - len(lines)
+        expiry = _select_expiry(annotations.expiries, ran.stall or ran.detail, _select_relevant_events(ran, count - 1))
+        events = [*expiry, *_select_relevant_events(ran, count - len(expiry))]
     lines += [(each.at, f"{each.who} {each.text}") for each in events]
     lines.sort(key=lambda each: each[0])
     lines += [(ran.ended_at, each) for each in endings]
     return [f"{at / SECOND:8.3f} s  {what}" for at, what in lines]
+
+
+def _name_event(event: AppEvent, connection: str | None) -> AppEvent:
+    """Return an event under the name of its connection. A service keeps its own name too."""
+    if connection in (None, event.who):
+        return event
+    return replace(event, who=connection if event.who == "app" else f"{event.who} ({connection})")
+
+
+def _select_expiry(expiries: tuple[AppEvent, ...], failure: str, shown: list[AppEvent]) -> list[AppEvent]:
+    """Return the last expiry of a key that the failure mentions, or else of a key that a shown event mentions."""
+    for text in (failure, " ".join(each.text for each in shown)) if expiries else ():
+        words = set(_WORD.findall(text))
+        for expiry in reversed(expiries):
+            subject = expiry.text.partition(" ")[0].removeprefix("$")
+            if subject in words or subject.split(".", 2)[-1] in words:
+                return [expiry]
+    return []
 
 
 def _select_relevant_events(ran: AppRan, count: int) -> list[AppEvent]:

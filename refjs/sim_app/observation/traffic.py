@@ -14,12 +14,14 @@ from refjs.core.types.message import Message
 from refjs.core.types.units import SECOND, Nanos
 from refjs.core.wire import headers
 from refjs.core.wire.client import ClientParser, MsgReceived
-from refjs.core.wire.operations import Subscribe, Unsubscribe
+from refjs.core.wire.connect import parse_connect
+from refjs.core.wire.operations import Connect, Subscribe, Unsubscribe
 from refjs.core.wire.parser import Parser
 from refjs.explain_rules.ack_mistakes import parse_ack_subject
 from refjs.explain_rules.phrases import printable
+from refjs.sim_app.observation.expiries import Expiries
 from refjs.sim_app.observation.readers import Readers, name_key_removal
-from refjs.sim_app.observation.records import AppEvent
+from refjs.sim_app.observation.records import Annotations, AppEvent
 
 EVENTS_MAX: Final = 200_000
 """The number of events that a run keeps. Later traffic still changes the run's fingerprint."""
@@ -44,6 +46,7 @@ class Event:
     who: str
     text: str
     is_unusual: bool = False
+    connection: Traffic | None = None
 
 
 @final
@@ -59,6 +62,7 @@ class Journal:
         """The payload of each delivered message, by stream and sequence."""
         self.clock = clock
         self.readers = Readers()
+        self.expiries = Expiries()
 
     def add_event(self, who: str, what: str, *, is_unusual: bool = False) -> Event:
         """Append an event at the current time, and return it."""
@@ -71,6 +75,13 @@ class Journal:
         """Return the events as history records."""
         return tuple(AppEvent(each.at, each.who, each.text, each.is_unusual) for each in self.events)
 
+    def annotate(self, ended_at: Nanos) -> Annotations | None:
+        """Return the names of the connections and the expired keys, or None if there are none."""
+        connections = ((index, each.connection) for index, each in enumerate(self.events) if each.at <= ended_at)
+        names = {index: each.name for index, each in connections if each is not None and each.name}
+        expiries = self.expiries.list_events(ended_at)
+        return Annotations(names, expiries) if names or expiries else None
+
 
 @final
 class Traffic:
@@ -80,6 +91,8 @@ class Traffic:
         self.server = server
         self._journal = journal
         self.who = who
+        self.name = ""
+        """The name that the client has given to the connection."""
         self.subscriptions: dict[bytes, bytes] = {}
         """The subject of each subscription by its ID, without those that are to end after some messages."""
         self._up = Parser()
@@ -92,19 +105,24 @@ class Traffic:
         last = next(reversed(self._requests.values()), None)
         return last is not None and self._journal.clock() - last[0].at < 10 * SECOND
 
+    def _add_event(self, what: str, *, is_unusual: bool = False) -> Event:
+        event = self._journal.add_event(self.who, what, is_unusual=is_unusual)
+        event.connection = self
+        return event
+
     def _update_digest(self, data: bytes) -> None:
         self._journal.digest.update(b"%d %b" % (self._journal.clock(), data))
 
     def record_connection_opened(self) -> None:
         """Record which server the connection has reached."""
-        self._journal.add_event(self.who, f"connects to {self.server}")
+        self._add_event(f"connects to {self.server}")
 
     def record_connection_lost(self) -> None:
         """Record that the server's side of the connection has closed."""
-        self._journal.add_event(self.who, f"loses its connection to {self.server}", is_unusual=True)
+        self._add_event(f"loses its connection to {self.server}", is_unusual=True)
 
     def sent(self, data: bytes) -> None:
-        """Record the publishes, requests and acks in ``data``. CONNECT is left out, because it can hold secrets."""
+        """Record the publishes, requests and acks in ``data``. CONNECT can hold secrets, so only its name is kept."""
         self._update_digest(data)
         for message in self._up.feed(data):
             if isinstance(message, Message):
@@ -113,6 +131,8 @@ class Traffic:
                 self.subscriptions[message.sid] = message.subject
             elif isinstance(message, Unsubscribe):
                 self.subscriptions.pop(message.sid, None)
+            elif isinstance(message, Connect) and (options := parse_connect(message.options)) is not None:
+                self.name = printable(options.name)
 
     def record_message(self, message: Message) -> None:
         """Record a message from the application. A pull request gets no event."""
@@ -123,10 +143,11 @@ class Traffic:
             self._journal.on_stream(seen.stream)
         if seen.kind != "pull":
             what = self._describe_message(message)
-            event = self._journal.add_event(self.who, what)
+            event = self._add_event(what)
             if message.reply:
                 event.text, event.is_unusual = f"{what}: no response", True
                 self._requests[message.reply] = event, what, message
+                self._journal.expiries.record_request(event.at, message)
 
     def _describe_message(self, message: Message) -> str:
         subject, payload = message.subject, message.payload()
@@ -151,21 +172,23 @@ class Traffic:
             if ack is not None:
                 self._journal.on_stream(ack.stream)
                 self._journal.readers.record_delivery(now, ack, message.subject, block)
+                self._journal.expiries.record_delivery(ack.stream, message.subject, ack.seq)
                 shown = self._journal.delivered[ack.stream, ack.seq] = _format_delivery(message.subject, block, payload)
                 again = f" again (delivery {ack.delivery})" if ack.delivery > 1 else ""
-                self._journal.add_event(self.who, f"receives message {ack.seq}{shown}{again}", is_unusual=bool(again))
+                self._add_event(f"receives message {ack.seq}{shown}{again}", is_unusual=bool(again))
             elif (request := self._requests.pop(message.subject, None)) is not None:
                 (event, what, sent), response = request, _decode_object(payload)
                 self._journal.readers.record_response(now, sent, response or {})
+                self._journal.expiries.record_response(now, sent, response or {})
                 outcome, event.is_unusual = self._describe_response(block, payload, response)
                 waited = (now - event.at) / SECOND
                 event.text = f"{what}: {outcome}"
                 if waited >= 1:
                     event.text += f" (after {waited:.1f} s)"
             elif payload:
-                self._journal.add_event(self.who, f"receives{_format_payload(payload)} on {printable(message.subject)}")
+                self._add_event(f"receives{_format_payload(payload)} on {printable(message.subject)}")
             elif status := _PULL_ERROR.match(message.body):
-                self._journal.add_event(self.who, f"receives the status {printable(status[1])}", is_unusual=True)
+                self._add_event(f"receives the status {printable(status[1])}", is_unusual=True)
 
     def _describe_response(self, block: bytes, payload: bytes, response: dict[str, Any] | None) -> tuple[str, bool]:
         """Describe a response, and say whether it is unusual."""
