@@ -20,6 +20,7 @@ from refjs.support.bad_input import BadInputError
 from refjs.support.input_files import RECORDS_MAX, read_text_file
 from sim.histories.reader import BadRecordError, decode_record
 from sim.histories.records import (
+    AppRan,
     Began,
     Completed,
     Ended,
@@ -128,9 +129,11 @@ class History:
 
     def fingerprint(self) -> str:
         """Return the SHA-256 hash of the history. Identical runs have the same hash on every machine."""
-        state = sha256()
-        for line in self.lines():
-            state.update(line)
+        state, encoder = sha256(), msgspec.json.Encoder()
+        for record in self.records:
+            # A better timeline must not change the fingerprint that a stored plan expects.
+            plain = msgspec.structs.replace(record, annotations=None) if type(record) is AppRan else record
+            state.update(encoder.encode(plain))
             state.update(b"\n")
         return state.hexdigest()
 
