@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from sim.experiments.experiment import Experiment
     from sim.experiments.handler_times import LogNormal
     from sim.experiments.result import Result
+    from sim.experiments.retry import Retry
     from sim.experiments.sweep import sweep
     from sim.histories.unknown import UNKNOWN
     from sim.plans.plan import Plan, load_plan
@@ -66,6 +67,7 @@ else:
             "sim.experiments.client": ("Client",),
             "sim.experiments.experiment": ("Experiment",),
             "sim.experiments.handler_times": ("LogNormal",),
+            "sim.experiments.retry": ("Retry",),
             "sim.experiments.result": ("Result",),
             "sim.experiments.sweep": ("sweep",),
             "sim.histories.unknown": ("UNKNOWN",),
@@ -95,6 +97,7 @@ __all__ = [
     "RefusedError",
     "Release",
     "Result",
+    "Retry",
     "Run",
     "Scenario",
     "Servers",

@@ -16,6 +16,9 @@ Operations at a single instant take no simulated time, so the length of the run 
 """
 PAYLOAD_MAX: Final = 1_000_000
 """The maximum payload size, which leaves room for headers within the default ``max_payload`` of 1 MiB."""
+SIZE_MAX: Final = 64 << 20
+"""The largest ``max_payload`` that a server accepts."""
+RATE_MAX: Final = 1_000_000
 
 Millis = Annotated[int, Meta(ge=0, le=YEAR_MS)]
 PositiveMillis = Annotated[int, Meta(ge=1, le=YEAR_MS)]
@@ -24,6 +27,7 @@ Number = Annotated[int, Meta(ge=0, le=INT64_MAX)]
 Count = Annotated[int, Meta(ge=1, le=INT64_MAX)]
 Repeats = Annotated[int, Meta(ge=1, le=REPEATS_MAX)]
 Padding = Annotated[int, Meta(ge=0, le=PAYLOAD_MAX)]
+Size = Annotated[int, Meta(ge=0, le=SIZE_MAX)]
 
 Text = Annotated[str, Meta(max_length=PAYLOAD_MAX // 4)]
 """A message body whose length is limited so that it fits the maximum payload at four bytes per character."""

@@ -11,6 +11,7 @@ import subprocess
 import sys
 import threading
 import time
+import uuid
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from functools import partial
@@ -27,12 +28,13 @@ from sim.app.scheduler import Scheduler
 from sim.app.threads import VirtualLock, join_thread, start_thread
 from sim.world.world import EPOCH_NS
 
+_NODE: Final = 0x02_00_00_00_00_01
 _NO_SOCKET: Final = "opened a real socket; replace other services with objects in memory, or use --exec"
 _NO_PROCESS: Final = "started a process; replace that program with a function, or use --exec"
 _NAMES: Final = frozenset(
     {"monotonic", "monotonic_ns", "perf_counter", "perf_counter_ns", "time", "_time", "time_ns", "sleep"}
     | {"urandom", "_urandom", "Lock", "_allocate_lock", "SimpleQueue", "new_event_loop", "Loop", "connect"}
-    | {"signal", "raise_signal", "kill", "fork", "_exit", "getaddrinfo", "gethostbyname", "Connection"}
+    | {"signal", "raise_signal", "kill", "fork", "_exit", "getaddrinfo", "gethostbyname", "Connection", "getnode"}
 )
 """The names under which a module may have imported a replaced function."""
 _VIRTUAL: Final[dict[Callable[..., Any], Callable[..., Any]]] = {}
@@ -125,6 +127,7 @@ def _build_stdlib_replacements(host: Host) -> dict[Callable[..., Any], Callable[
         sqlite3.connect: host.databases.connect,
         socket.getaddrinfo: _resolve_to_loopback,
         socket.gethostbyname: lambda _host: "127.0.0.1",
+        uuid.getnode: lambda: _NODE,  # The real one runs programs that list the network interfaces.
         os._exit: sys.exit,
     }
     if hasattr(os, "fork"):

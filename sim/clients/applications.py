@@ -14,6 +14,7 @@ from refjs.core.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS, RETRY_NS, Application
 from sim.clients.puller import ALONE, Puller, Turn
 from sim.clients.session import Answer, NoAnswer, no_responders
+from sim.histories.payloads import read_value
 from sim.histories.records import AckConfirmed, Acked, Completed, Delivered, Outcome
 from sim.histories.response import Response, read_response
 from sim.plans.actions import Ids, Publish, Pull
@@ -185,7 +186,7 @@ class Worker:
             self._puller.schedule_next_pull(RETRY_NS)
             return
         delivery, seq, consumer_seq = parse_ack_count_and_seqs(message.reply)
-        value = message.payload.decode()
+        value = read_value(message.payload)
         position = delivery, value, consumer_seq, self._puller.asked
         self._app.history.add(Delivered(now, client, self._consumer, seq, *position))
         full = self._puller.count_toward_batch()

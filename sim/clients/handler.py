@@ -13,6 +13,7 @@ from sim.clients.application import API_TIMEOUT_NS, RETRY_NS, Application
 from sim.clients.applications import ACK_PREFIX, parse_ack_metadata
 from sim.clients.puller import ALONE, PULL_EXPIRES_NS, Puller, Turn
 from sim.clients.session import Answer, NoAnswer, no_responders
+from sim.histories.payloads import read_value
 from sim.histories.records import AckConfirmed, Acked, Delivered, Heard
 from sim.plans.actions import Work
 from sim.plans.work_times import draw_work_time
@@ -84,7 +85,13 @@ class Handler:
             self._on_status(message)
             return
         metadata = parse_ack_metadata(message.reply, self._app.epoch_ns)
-        details = message.payload.decode(), metadata.consumer_seq, self._puller.asked, metadata.pending, metadata.stored
+        details = (
+            read_value(message.payload),
+            metadata.consumer_seq,
+            self._puller.asked,
+            metadata.pending,
+            metadata.stored,
+        )
         self._app.history.add(Delivered(now, client, self._consumer, metadata.seq, metadata.delivery, *details))
         self._free_at = max(now, self._free_at) + draw_work_time(self._action, metadata.seq, metadata.delivery)
         self._in_hand[message.reply] = metadata.seq

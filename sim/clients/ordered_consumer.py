@@ -12,6 +12,7 @@ from refjs.core.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS, RETRY_NS, Application
 from sim.clients.applications import ACK_PREFIX, parse_ack_count_and_seqs
 from sim.clients.session import Answer, no_responders
+from sim.histories.payloads import read_value
 from sim.histories.records import Action, ConsumerTerms, Delivered, Outcome, Requested
 from sim.histories.response import read_response
 from sim.plans.actions import Follow
@@ -102,7 +103,7 @@ class OrderedConsumer:
             return
         self._expected += 1
         self._last = seq
-        value = message.payload.decode()
+        value = read_value(message.payload)
         self._app.history.add(Delivered(self._app.world.now, self._action.client, self._view, seq, 1, value))
 
     def _switch_server_on_pull_timeout(self, life: int, asked_at: Nanos) -> None:

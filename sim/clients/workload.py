@@ -20,8 +20,10 @@ from sim.clients.application import Application
 from sim.clients.applications import Publisher, Worker
 from sim.clients.backup_client import BackupClient
 from sim.clients.concurrent_admin import ConcurrentAdmin
+from sim.clients.filler import Filler
 from sim.clients.handler import Handler, Pushed
 from sim.clients.inspector import Inspector
+from sim.clients.offering import OfferingPublisher
 from sim.clients.ordered_consumer import OrderedConsumer
 from sim.clients.puller import Turn
 from sim.clients.sender import Sender
@@ -45,10 +47,12 @@ from sim.plans.actions import (
     Delete,
     DeleteMessages,
     Examination,
+    Fill,
     Follow,
     Inspect,
     KeyValue,
     Meddle,
+    Offer,
     PauseConsumer,
     Play,
     Program,
@@ -73,7 +77,18 @@ if TYPE_CHECKING:
     from sim.clients.trace_player import TracePlayer
     from sim.clients.vector_client import VectorClient
 
-Client = Publisher | KeyWriter | Burster | Sender | VariedStream | Worker | Handler | OrderedConsumer | Inspector
+Client = (
+    Publisher
+    | OfferingPublisher
+    | KeyWriter
+    | Burster
+    | Sender
+    | VariedStream
+    | Worker
+    | Handler
+    | OrderedConsumer
+    | Inspector
+)
 
 
 def _do_nothing() -> None:
@@ -103,6 +118,7 @@ class Workload:
         self._queued: list[str] = []
         """The streams and consumers whose creation has been requested."""
         self._waiting: dict[str, list[Callable[[], None]]] = {}
+        self._fillers: dict[str, Filler] = {}
         self._configs: dict[str, dict[str, object]] = {}
         self._vector_clients: deque[VectorClient | TracePlayer | BackupClient | ConcurrentAdmin | Surveyor] = deque()
 
@@ -124,7 +140,10 @@ class Workload:
 
     def describe_unfinished_setup(self) -> list[str]:
         """Describe the create and update requests that never succeeded, including the last error."""
-        return self._administrator.describe_unfinished_requests()
+        unfilled = [
+            f"{stream} was never filled: {each.last_error}" for stream, each in self._fillers.items() if each.left
+        ]
+        return self._administrator.describe_unfinished_requests() + unfilled
 
     def request_leader_step_down(self) -> None:
         """Send one leader step-down request for the stream, and ignore the response."""
@@ -143,9 +162,13 @@ class Workload:
                 self._configs[action.stream] = config
                 self._queue_setup_request(f"STREAM.CREATE.{action.stream}", config, action.stream)
             case AddConsumer():
-                self._queue_setup_request(
-                    *_build_consumer_request(action, action.config), _name_created_by_action(action)
-                )
+                request = *_build_consumer_request(action, action.config), _name_created_by_action(action)
+                needed = _name_content(action.stream) if action.config.get("deliver_policy") == "new" else ""
+                self._run_when_created(needed, partial(self._queue_setup_request, *request))
+            case Fill():
+                done = partial(self._run_actions_awaiting_creation, _name_content(action.stream))
+                self._fillers[action.stream] = Filler(self._app, action, done)
+                self._run_when_created(action.stream, self._fillers[action.stream].start)
             case Scale():
                 self._run_when_created(
                     action.stream, partial(self.request_replica_count, action.stream, action.replicas)
@@ -212,6 +235,8 @@ class Workload:
         match action:
             case Publish():
                 return Publisher(self._app, action, number)
+            case Offer():
+                return OfferingPublisher(self._app, action, number)
             case Contend() | KeyValue():
                 return KeyWriter(self._app, action, number)
             case Burst():
@@ -347,6 +372,10 @@ def _check_used_streams_created(actions: tuple[Action, ...]) -> None:
             )
 
 
+def _name_content(stream: str) -> str:
+    return f"the content of {stream}"
+
+
 def _name_created_by_action(action: Action) -> str:
     """Return the ``stream`` or ``stream/consumer`` name that an action creates, or an empty string."""
     match action:
@@ -354,6 +383,8 @@ def _name_created_by_action(action: Action) -> str:
             return action.stream
         case AddConsumer():
             return f"{action.stream}/{action.consumer}"
+        case Fill():
+            return _name_content(action.stream)
         case _:
             return ""
 

@@ -329,7 +329,8 @@ class Served(ABC):
     def _record_stream_counters(self) -> None:
         """Record the stream counters of every server, ask for the monitoring pages, and schedule the next round."""
         brokers = self._running_brokers()
-        counters = final_state.record_replica_counters(self.history, brokers)
+        writing = [host.name for host in self.hosts if host.disk.busy_until > self._world.now + SECOND]
+        counters = final_state.record_replica_counters(self.history, brokers, writing)
         for host in self.hosts:
             if self.is_monitored and host.life is ProcessState.RUNNING:
                 own = [each for each in counters if each.server == host.name]

@@ -1,6 +1,6 @@
 """Reads messages, counters and metadata directly from the servers' state, and records them in the history."""
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from hashlib import sha256
 from typing import Final
 
@@ -10,6 +10,7 @@ from refjs.core.replica.metadata_entries import AssignStream
 from refjs.core.replica.replica import Replica
 from refjs.core.types.units import SECOND, Nanos, Seq
 from sim.histories.history import History
+from sim.histories.payloads import read_value
 from sim.histories.records import Listed, Observed, Placed, Position, Sized
 from sim.plans.actions import TRACE_PREFIX
 from sim.world.world import EPOCH_NS
@@ -18,13 +19,15 @@ _MOMENT: Final = SECOND
 """An upper bound on the time that all replicas need to learn about a commit."""
 
 
-def record_replica_counters(history: History, brokers: Mapping[str, Broker]) -> list[Sized]:
-    """Record and return the counters of every stream replica on every server."""
+def record_replica_counters(
+    history: History, brokers: Mapping[str, Broker], writing: Collection[str] = ()
+) -> list[Sized]:
+    """Record and return the counters of every stream replica. The disks of the servers in ``writing`` are behind."""
     recorded: list[Sized] = []
     for server, stream, _, replica in _list_replicas(brokers):
         store = replica.stream.store
         counts = store.first_seq, store.last_seq, len(store), store.bytes, store.num_deleted
-        recorded.append(Sized(history.now, server, stream, *counts))
+        recorded.append(Sized(history.now, server, stream, *counts, server in writing))
         history.add(recorded[-1])
     return recorded
 
@@ -68,17 +71,17 @@ def _build_replica_contents_record(now: Nanos, server: str, stream: str, replica
     still missing messages is reported as ending just before its first missing message. The checkers then treat an
     incomplete replica as lagging (property L2). A message counts as lost only if no server can read it (property P3).
     """
-    held, lost, state = list[tuple[Seq, str]](), list[Seq](), [replica.encode_state_without_bodies()]
+    held, lost, state = list[tuple[Seq, str]](), list[Seq](), sha256(replica.encode_state_without_bodies())
     busy = (replica.stream.store.last_ts or 0) > EPOCH_NS + now - _MOMENT
     for message in replica.stream.store.messages():
         if message.find_loss() is None:
-            held.append((message.seq, message.payload().decode(errors="backslashreplace")))
-            state.append(message.body)
+            held.append((message.seq, read_value(message.payload())))
+            state.update(message.body)
         else:
             lost.append(message.seq)
     if lost:
         return Observed(now, server, stream, lost[0] - 1, "", tuple(held), applied, busy)
-    digest = sha256(b"".join(state)).hexdigest()
+    digest = state.hexdigest()
     return Observed(now, server, stream, replica.stream.store.last_seq, digest, tuple(held), applied, busy)
 
 

@@ -27,6 +27,7 @@ from sim.deployments.configuration import Configuration
 from sim.deployments.console import Console
 from sim.deployments.consumer_leaders import ConsumerLeaders
 from sim.deployments.deployment import Port, Served
+from sim.deployments.monitor import read_health_error
 from sim.deployments.profiles import SAFE, Profile, ServerProfiles
 from sim.deployments.raft_observer import RaftObserver
 from sim.deployments.routes import MemberEvent, RoutePort
@@ -208,6 +209,11 @@ class JetStreamCluster(Served):
     def ask(self, request: str, body: dict[str, object], heard: Callable[[Reply], None]) -> None:
         """Send an API request as the operator."""
         self._console.request_once(request, body, heard)
+
+    def probe_readiness(self, server: str, heard: Callable[[bool], None]) -> None:
+        """Tell ``heard`` whether a running server's ``/healthz`` succeeds."""
+        machine = self._machines[server]
+        heard(machine.node is not None and not read_health_error(machine.node.broker, machine.server.now()))
 
     def members(self) -> Members:
         """Return the committed cluster membership, according to the metadata leader."""

@@ -19,11 +19,16 @@ class Monitor:
 
     def ask_server(self, server: str, broker: Broker, now: Nanos, streams: list[Sized]) -> None:
         """Request both pages at the time ``now`` of the server's clock. ``streams`` describes its replicas."""
-        error = _read_page(broker, "healthz", now).get("error", "")
+        error = read_health_error(broker, now)
         wrong = _list_wrong_totals(_read_page(broker, "jsz", now), streams)
         if wrong or error != self._errors.get(server):
             self._errors[server] = error
             self._history.add(Monitored(self._history.now, server, error, wrong))
+
+
+def read_health_error(broker: Broker, now: Nanos) -> str:
+    """Return the error of a server's ``/healthz``, which is empty if the server is healthy."""
+    return str(_read_page(broker, "healthz", now).get("error", ""))
 
 
 def _read_page(broker: Broker, name: str, now: Nanos) -> dict[str, Any]:

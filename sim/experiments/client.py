@@ -7,7 +7,7 @@ from typing import Final, final
 import msgspec
 import simpy
 
-from refjs.core.types.units import MILLISECOND, SECOND, Nanos
+from refjs.core.types.units import MILLISECOND, SECOND
 from refjs.core.wire import headers
 from refjs.core.wire.client import MsgReceived
 from refjs.support.durations import Duration, nanoseconds
@@ -15,6 +15,7 @@ from sim.clients.application import API_TIMEOUT_NS
 from sim.clients.session import Answer, Caller, NoAnswer, Session
 from sim.deployments.deployment import Served
 from sim.deployments.real.cluster import RealCluster
+from sim.experiments.environment import ExperimentEnvironment
 from sim.experiments.wiretap import StreamDirectory, Wiretap
 from sim.workbench import Received, RefusedError, Stored, check_response, read_message, read_state
 from sim.world.scheduler import Line
@@ -32,17 +33,21 @@ class Client:
     """
 
     def __init__(
-        self, world: World, cluster: Served | RealCluster, streams: StreamDirectory, name: str, origin: Nanos
+        self,
+        world: World,
+        cluster: Served | RealCluster,
+        streams: StreamDirectory,
+        name: str,
+        env: ExperimentEnvironment,
     ) -> None:
         self.name = name
-        self.env: simpy.Environment = world
-        """The SimPy environment. Its unit of time is the nanosecond."""
+        self.env = env
+        """The SimPy environment that all processes share. It counts the seconds since the start of the experiment."""
         self.random = Random(f"{world.seed} {name}")
         """A generator whose numbers depend only on the seed and on the name of the process."""
         self._world = world
         self._cluster = cluster
         self._streams = streams
-        self._origin = origin
         self._line: Line | None = None
         servers = cluster.locations.list_servers(name, self.random.randrange(len(cluster.hosts)))
         self._session = Session(world, self, name, servers, lambda: None)
@@ -52,11 +57,11 @@ class Client:
     @property
     def seconds(self) -> float:
         """The time since the start of the experiment."""
-        return (self._world.now - self._origin) / SECOND
+        return self.env.now
 
     def sleep(self, seconds: Duration) -> simpy.Event:
         """Wait for a duration, such as ``"30s"``; a bare number is in seconds."""
-        return self._world.timeout(nanoseconds(seconds, unit=SECOND))
+        return self.env.timeout(seconds)
 
     def publish(self, subject: str, text: str = "", head: Mapping[str, str] | None = None) -> simpy.Event:
         """Publish a message with the headers ``head``. The event's value has ``seq`` and ``duplicate``."""
@@ -78,7 +83,7 @@ class Client:
 
         A client has one pull at a time. The list is empty if the server does not respond.
         """
-        done, messages, session = self._world.event(), list[Received](), self._session
+        done, messages, session = self.env.event(), list[Received](), self._session
         expires = nanoseconds(wait, unit=SECOND)
 
         def take(message: MsgReceived) -> None:
@@ -114,7 +119,7 @@ class Client:
         return self._line
 
     def _request(self, subject: str, body: bytes, read: Callable[[bytes], object], block: bytes = b"") -> simpy.Event:
-        done = self._world.event()
+        done = self.env.event()
 
         def finish(answer: Answer) -> None:
             if answer is NoAnswer.TIMED_OUT:

@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Iterable
 from typing import Any, Final, Self, final, get_args
+from zlib import crc32
 
 import msgspec
 from msgspec.structs import replace
@@ -13,27 +14,35 @@ from refjs.support.release_names import REFJS
 from refjs.support.validation_errors import format_validation_error
 from sim.analysis.figures import measure
 from sim.experiments.handler_times import HandlerTimes, set_handler_times
-from sim.experiments.inputs import check_count, convert_rate, convert_to_ms
+from sim.experiments.inputs import build_step, check_count, check_rate, convert_to_ms
 from sim.experiments.layout import Layout
 from sim.experiments.result import FIGURES, Result
+from sim.experiments.retry import Retry, set_retry
 from sim.experiments.runner import CONNECTING_MS, Coroutine, NotReadyError, Process, Programs, Runner
 from sim.experiments.servers import PathName, build_setup
-from sim.faults import LEADER, Ambush, Fault, Kill, Partition, Pause, PowerFailure
+from sim.faults import LEADER, Ambush, Fault, Kill, LostDisk, Partition, Pause, PowerFailure, Replace, RollingUpdate
+from sim.faults.rolling_update import UNFINISHED
 from sim.faults.targets import FaultBase
-from sim.limits import INT64_MAX, PATTERNS
+from sim.histories.history import History
+from sim.histories.records import Marked
+from sim.limits import PATTERNS, YEAR_MS
 from sim.plans.actions import (
     CONSUMER,
     STREAM,
     Action,
     AddConsumer,
     AddStream,
+    Arrivals,
     Crash,
-    Ids,
+    Fill,
+    Offer,
     Program,
     Publish,
+    Scale,
     Work,
     client_names,
 )
+from sim.plans.conditions import RESTARTS
 from sim.plans.fsync_times import find_next_fsync_of_refjs, spread_over_interval
 from sim.plans.plan import BadPlanError, Plan, check
 from sim.scenarios.playable import check_playable
@@ -52,6 +61,13 @@ _AFTER_FAULTS_MS: Final = 20_000
 _SETTLE_MS: Final = 15_000
 _ACK_WAIT_NS: Final = 30 * SECOND
 _REPLICAS: Final = 3
+_READY_MS: Final = 15_000
+_JOIN_MS: Final = 3_000
+"""The time for a new server to join. A stream's replica moves to it only if it is there when the old one is removed."""
+_FILLED_MAX: Final = 2 << 30
+_MAX_PAYLOAD: Final = 1 << 20
+_HEADER_BYTES: Final = 64
+_CAREFUL: Final = Retry()
 
 
 @final
@@ -73,6 +89,8 @@ class Experiment:
         duration: Duration | None = None,
         settle: Duration | None = None,
         sync_interval: Duration | None = None,
+        start_up: Duration = 0,
+        disk_bytes_per_second: int = 250_000_000,
         **setup: Any,  # noqa: ANN401 - the fields of ``Setup``
     ) -> None:
         """Describe a standalone server or a cluster, by default of three servers or of those in its sites.
@@ -82,17 +100,20 @@ class Experiment:
         each region is a cluster of its own. ``sync_interval`` can be ``"always"``, and replaces that of the file.
 
         The publishers run for ``duration``, by default for a minute or until 20 s after the last fault. The workers
-        then get ``settle`` to finish, by default 15 s more than the longest ``ack_wait``. ``setup`` holds any other
-        fields of ``Setup``.
+        then get ``settle`` to finish, by default 15 s more than the longest ``ack_wait``. A restarted server runs
+        after ``start_up``. ``setup`` holds any other fields of ``Setup``.
         """
         if servers is not None:
             check_count("servers", servers)
-        fields = setup | {"supercluster": supercluster}
+        check_count("disk_bytes_per_second", disk_bytes_per_second, 0)
+        fields = setup | {"supercluster": supercluster, "disk_bytes_per_second": disk_bytes_per_second}
+        fields["start_up_ms"] = convert_to_ms("start_up", start_up)
         self._setup, self._notes = build_setup(release, checkout, config, sync_interval, fields)
         self._duration = None if duration is None else convert_to_ms("duration", duration)
         self._settle = None if settle is None else convert_to_ms("settle", settle)
         self._layout = Layout(servers)
         self._streams: dict[str, AddStream] = {}
+        self._fills: dict[str, Fill] = {}
         self._prepared: list[AddConsumer] = []
         self._actions: list[Action] = []
         self._faults: list[Fault] = []
@@ -149,6 +170,22 @@ class Experiment:
         self._streams[name] = AddStream(0, name, count, mirror, _list_names(sources), config, leaf)
         return self
 
+    def fill(self, size: int, *, stream: str = "", message_size: int = 128 << 10) -> Self:
+        """Let a stream start with ``size`` bytes of old messages, which count in no figure.
+
+        Consumers start after them, unless they have a ``deliver_policy`` or the stream has another ``retention``.
+        """
+        check_count("size", size)
+        target = self._find_stream(stream)
+        self._check_message_size("message_size", message_size, 1)
+        if size + sum(each.count * each.size for each in self._fills.values()) > _FILLED_MAX:
+            raise ValueError("the streams can start with at most 2 GiB; scale the links and disks down instead")
+        if target.stream in self._fills:
+            raise ValueError(f"the stream {target.stream} is filled already; fill each stream once")
+        each = min(size, message_size)
+        self._fills[target.stream] = Fill(0, -(-size // each), each, target.stream, _choose_subject(target))
+        return self
+
     def consumer(self, name: str = CONSUMER, *, stream: str = "", at: Duration = 0, **config: object) -> Self:
         """Add a durable consumer. ``config`` has its settings, under their JetStream API names."""
         added = AddConsumer(convert_to_ms("at", at), self._find_stream(stream).stream, name)
@@ -172,19 +209,36 @@ class Experiment:
         count: int | None = None,
         size: int = 0,
         ids: bool = True,
+        arrivals: str = "steady",
+        burst: int = 1,
+        buffer: int = 100_000,
+        in_flight: int = 256,
+        retry: Retry | str = _CAREFUL,
     ) -> Self:
-        """Add publishers, named ``p1`` onwards, that together send ``rate`` messages per second.
+        """Add publishers, named ``p1`` onwards, at which ``rate`` messages per second arrive in total.
 
-        A publisher has one message in flight. It retries the message with its ``Nats-Msg-Id`` for 30 s, and without
-        ``ids`` only if it was certainly not stored. It stops after ``count`` messages. ``size`` adds that many bytes.
+        The ``arrivals`` are ``"steady"`` or ``"poisson"``, with ``burst`` messages at a time. A publisher holds
+        ``buffer`` messages, has ``in_flight`` on their way, and stops after ``count``. Each payload has ``size`` bytes.
+        ``retry`` is a ``Retry`` or an official client, such as ``"nats.go"``. Without ``ids``, a message is retried
+        only if it was certainly not stored.
         """
-        target, every_ms, start = self._find_stream(stream), convert_rate(rate, publishers), convert_to_ms("at", at)
-        subject = subject or _choose_subject(target)
+        check_rate(rate, publishers)
+        self._check_message_size("size", size, 0)
+        for name, value in (("burst", burst), ("buffer", buffer), ("in_flight", in_flight)):
+            check_count(name, value)
+        if count is not None:
+            check_count("count", count)
+        if arrivals not in Arrivals:
+            raise ValueError(f'arrivals must be "steady" or "poisson", not {arrivals!r:.60}')
+        target, start = self._find_stream(stream), convert_to_ms("at", at)
+        offer = Offer(
+            start, "", rate / publishers, YEAR_MS, 0, count or 0, Arrivals(arrivals), burst, size=size, ids=ids
+        )
+        offer = replace(offer, stream=target.stream, subject=subject or _choose_subject(target))
+        offer = set_retry(replace(offer, buffer=buffer, in_flight=in_flight), retry)
         for number in range(publishers):
-            name = self._name_client("p", site)
-            action = Publish(start, name, INT64_MAX if count is None else count, every_ms, stream=target.stream)
-            action = replace(action, ids=Ids.OWN if ids else Ids.NONE, subject=subject, padding=size)
-            self._actions.append(replace(action, from_ms=start + number * every_ms // publishers, until_ms=INT64_MAX))
+            first = start + int(number * burst * 1000 / rate)
+            self._actions.append(replace(offer, client=self._name_client("p", site), from_ms=first))
         return self
 
     def consume(  # noqa: PLR0913 - independent options
@@ -251,9 +305,44 @@ class Experiment:
         start, length = _convert_span(at, lasting)
         return self.add(Crash(start, client, length))
 
-    def add(self, *steps: Fault | Action) -> Self:
-        """Add any faults of ``sim.faults`` and actions of ``sim.actions``. ``at_ms`` counts from the start."""
-        for step in steps:
+    def lose_disk(self, target: str = LEADER, *, at: Duration, lasting: Duration) -> Self:
+        """Stop a server, and start it again with an empty disk."""
+        return self.add(LostDisk(*_convert_span(at, lasting), target))
+
+    # -- operations ---------------------------------------------------------------------------------------------
+
+    def rolling_update(
+        self, *, at: Duration, grace: Duration = "30s", wait_for_readiness: bool = True, within: Duration | None = None
+    ) -> Self:
+        """Restart the servers one at a time as Kubernetes does: lame duck mode, and a kill after ``grace``.
+
+        The next server waits until ``/healthz`` of the previous one succeeds. An update that takes longer than
+        ``within`` stops, and gets a note. By default, each server has 15 s to become ready.
+        """
+        grace_ms = convert_to_ms("grace", grace)
+        usual = self._layout.servers * (grace_ms + self._setup.start_up_ms + _READY_MS)
+        lasting_ms = usual if within is None else convert_to_ms("within", within)
+        return self.add(RollingUpdate(convert_to_ms("at", at), lasting_ms, grace_ms, wait_for_readiness))
+
+    def scale(self, replicas: int, *, at: Duration, stream: str = "") -> Self:
+        """Change the number of a stream's replicas."""
+        check_count("replicas", replicas)
+        return self.add(Scale(convert_to_ms("at", at), replicas, self._find_stream(stream).stream))
+
+    def replace(self, target: str = LEADER, *, at: Duration, after: Duration = "10s") -> Self:
+        """Let a server fail for good. An empty server joins ``after`` that, and the operator removes the failed one."""
+        start, delay = convert_to_ms("at", at), convert_to_ms("after", after)
+        return self.add(Replace(start, delay, target, delay + self._setup.start_up_ms + _JOIN_MS))
+
+    def add(self, *steps: Fault | Action | type[Fault | Action], **fields: object) -> Self:
+        """Add any fault of ``sim.faults`` or action of ``sim.actions``, as in ``add(SlowDisk, at="5s", lasting="1m")``.
+
+        A field such as ``at_ms`` is written without its unit, and takes a duration. Finished steps can be added too.
+        """
+        for given in steps:
+            step = build_step(given, fields) if isinstance(given, type) else given
+            if fields and step is given:
+                raise TypeError("give the fields either to the step or to add(), but not to both")
             if isinstance(step, FaultBase):
                 self._faults.append(step)
             elif isinstance(step, get_args(Action)):
@@ -288,7 +377,7 @@ class Experiment:
                 **{name: getattr(measured, name) for name in FIGURES},
                 release=self._setup.release,
                 known_bugs=tuple(runner.usage.list_known_bugs(self._setup.release)),
-                notes=(*self._notes, *played.notes),
+                notes=(*self._notes, *played.notes, *_list_unfinished_updates(played.history)),
                 returned=runner.returned,
                 run=played,
                 origin_ns=origin_ms * MILLISECOND,
@@ -307,6 +396,7 @@ class Experiment:
             shift = spread_over_interval(interval, seed - 1)
             origin = startup_ms + shift if setup.real else find_next_fsync_of_refjs(startup_ms, interval)
             setup = replace(setup, written_back_ms=origin) if setup.real else setup
+        setup = replace(setup, limited_from_ms=origin - CONNECTING_MS) if self._fills else setup
         duration, healed = self._find_duration()
         faults = [replace(each, at_ms=origin + each.at_ms) for fault in self._faults for each in _expand(fault, setup)]
         actions = [_move_action(each, origin, duration, seed) for each in self._actions]
@@ -314,7 +404,9 @@ class Experiment:
         # A run stops its publishers shortly before its end, but never before ``heal_ms``.
         is_cut_short = end_ms - DRAIN_NS // MILLISECOND < origin + duration
         heal_ms = origin + max(healed, duration if is_cut_short else 0) + 1
-        plan = Plan(heal_ms, end_ms, tuple(faults), (*self._streams.values(), *self._prepared, *actions), setup)
+        consumers_and_clients = map(self._skip_old_messages, (*self._prepared, *actions))
+        clients = (*self._streams.values(), *self._fills.values(), *consumers_and_clients)
+        plan = Plan(heal_ms, end_ms, tuple(faults), clients, setup)
         try:
             plan = msgspec.convert(msgspec.to_builtins(replace(plan, scenario="whatif", seed=seed)), Plan)
             check(plan)
@@ -333,13 +425,30 @@ class Experiment:
         for client in (each.client for each in crashes if each.client in self._processes):
             raise ValueError(f"the process {client} cannot be crashed; let it skip its work, or use a coroutine")
         steps: list[Fault | Crash] = [*self._faults, *crashes]
-        healed = max((each.at_ms + each.lasting_ms for each in steps), default=0)
+        healed = max(map(self._find_end_of_fault, steps), default=0)
         if self._duration is None:
             last = max((each.at_ms for each in self._actions), default=0)
             return max(healed + _AFTER_FAULTS_MS if steps else _DURATION_MS, last + _AFTER_FAULTS_MS), healed
         for step in (each for each in (*self._faults, *self._actions) if each.at_ms > self._duration):
             raise ValueError(f"something starts at {step.at_ms / 1000:g} s, after the end; raise the duration")
         return self._duration, healed
+
+    def _find_end_of_fault(self, step: Fault | Crash) -> int:
+        if isinstance(step, Replace):
+            return step.at_ms + max(step.lasting_ms + self._setup.start_up_ms, step.remove_ms)
+        return step.at_ms + step.lasting_ms + (self._setup.start_up_ms if isinstance(step, RESTARTS) else 0)
+
+    def _check_message_size(self, name: str, size: int, least: int) -> None:
+        check_count(name, size, least)
+        allowed = self._setup.config.get("max_payload", _MAX_PAYLOAD)
+        if isinstance(allowed, int) and size > allowed - _HEADER_BYTES:
+            raise ValueError(f"{name} can be at most {allowed - _HEADER_BYTES:,}, because of the servers' max_payload")
+
+    def _skip_old_messages(self, added: Action) -> Action:
+        if not isinstance(added, AddConsumer) or added.stream not in self._fills:
+            return added
+        is_queue = self._streams[added.stream].config.get("retention", "limits") != "limits"
+        return added if is_queue else replace(added, config={"deliver_policy": "new"} | added.config)
 
     def _find_settle_time(self) -> int:
         if self._settle is not None:
@@ -381,6 +490,11 @@ class Experiment:
         return name
 
 
+def _list_unfinished_updates(history: History) -> list[str]:
+    stopped = (each.server for each in history.of(Marked) if each.detail == UNFINISHED)
+    return [f"the rolling update did not get past {server} in time; raise `within`" for server in stopped]
+
+
 def _list_names(names: Targets) -> tuple[str, ...]:
     return (names,) if isinstance(names, str) else tuple(names)
 
@@ -417,10 +531,12 @@ def _expand(fault: Fault, setup: Setup) -> list[Fault]:
 def _move_action(action: Action, origin: int, duration: int, seed: int) -> Action:
     """Return an action with the times of the plan. A built-in client connects before it is due."""
     at = origin + action.at_ms
-    if isinstance(action, Publish) and action.until_ms:
-        until = min(duration, action.until_ms)
-        action = replace(action, count=min(action.count, max(0, until - action.from_ms) // max(1, action.every_ms) + 1))
-        return replace(action, at_ms=at - CONNECTING_MS, from_ms=origin + action.from_ms, until_ms=origin + until)
+    if isinstance(action, Offer | Publish) and action.until_ms:
+        times = {"from_ms": origin + action.from_ms, "until_ms": origin + min(duration, action.until_ms)}
+        action = replace(action, at_ms=at - CONNECTING_MS, **times)
+        if isinstance(action, Offer) and action.arrivals is Arrivals.POISSON:
+            return replace(action, seed=crc32(f"{seed} {action.client}".encode()))
+        return action
     if isinstance(action, Work):
         is_drawn = action.work_p99_ms or action.work_ms_samples
         return replace(action, at_ms=at if action.at_ms else at - CONNECTING_MS, work_seed=seed if is_drawn else 0)

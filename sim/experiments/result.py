@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, fields
 from math import inf
@@ -9,13 +10,13 @@ from typing import TYPE_CHECKING, Any, Final, final
 
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.support.known_bugs import describe_known_bugs
+from refjs.support.terminal import escape_control_chars
 from sim.analysis.figures import Figures
 from sim.analysis.flows import Flows
 from sim.analysis.lanes import Role, groups, lanes
-from sim.analysis.losses import find_lost
-from sim.analysis.outcomes import PublishOutcome, publish_outcomes
-from sim.checkers.evidence import collect
-from sim.histories.records import Delivered, Sized
+from sim.analysis.outcomes import classify_publishes
+from sim.checkers.evidence import Publish, collect
+from sim.histories.records import Delivered, Outcome, Sized
 from sim.histories.unknown import UNKNOWN
 from sim.scenarios.scenario import Run
 
@@ -48,7 +49,8 @@ class Result(Figures):
 
     def __repr__(self) -> str:
         lines = [f"{self.server}, seed {self.run.seed}"]
-        lines += [f"  {name:<24}{getattr(self, name)}" for name in FIGURES]
+        lines += [f"  {name:<28}{getattr(self, name)}" for name in FIGURES]
+        lines += [f"  {count} without an ack: {escape_control_chars(why)}" for why, count in self.reasons.items()]
         lines += [f"  {name} returned {value!r:.80}" for name, value in self.returned.items()]
         lines += [f"  note: {note}" for note in self.notes]
         return "\n".join([*lines, *describe_known_bugs(self.release, self.known_bugs)])
@@ -59,21 +61,29 @@ class Result(Figures):
         return self.run.server
 
     @property
+    def reasons(self) -> dict[str, int]:
+        """The number of refused and unanswered messages for each reason, with the commonest first."""
+        publishes = (each for found in collect(self.run.history).publishes.values() for each in found)
+        return dict(Counter(_explain(each) for each in publishes if each.outcome is not Outcome.OK).most_common())
+
+    @property
     def publishes(self) -> pd.DataFrame:
-        """One row for each publish, sent at ``seconds``. Without an ack, it has no ``seq`` and no ``latency_ms``."""
+        """One row for each message, which arrived at ``seconds``. Without an ack, it has a ``reason``."""
         evidence = collect(self.run.history)
-        lost = set(find_lost(Flows(evidence)) or ())
+        outcomes = classify_publishes(Flows(evidence))
         rows = [
             (
                 self._convert(each.invoked),
-                *(each.client, stream, each.value, str(PublishOutcome.LOST if each in lost else outcome)),
+                *(each.client, stream, each.value, str(outcomes[each])),
                 *(each.seq or UNKNOWN, each.attempts),
-                (each.completed - each.invoked) / MILLISECOND if each.acknowledged else UNKNOWN,
+                (each.waited_until - each.invoked) / MILLISECOND if each.acknowledged else inf,
+                "" if each.outcome is Outcome.OK else _explain(each),
             )
             for stream, found in evidence.publishes.items()
-            for each, outcome in zip(found, publish_outcomes(evidence, stream), strict=True)
+            for each in found
         ]
-        return build_table(rows, ("seconds", "client", "stream", "text", "outcome", "seq", "attempts", "latency_ms"))
+        names = "seconds", "client", "stream", "text", "outcome", "seq", "attempts", "latency_ms", "reason"
+        return build_table(rows, names)
 
     @property
     def deliveries(self) -> pd.DataFrame:
@@ -111,7 +121,7 @@ class Result(Figures):
         from sim.pictures.timeline import draw  # noqa: PLC0415 - matplotlib is slow to import
 
         figure = draw(self.run.history, origin=self.origin_ns)
-        stall = "unknown" if self.stall_seconds is UNKNOWN else f"{self.stall_seconds:.1f} s"
+        stall = "endless" if self.stall_seconds == inf else f"{self.stall_seconds:.1f} s"
         title = f"lost messages: {self.lost}, longest stall: {stall}"
         figure.texts[0].set_text(f"{title} ({self.server}, seed {self.run.seed})")
         return figure
@@ -132,6 +142,10 @@ class Result(Figures):
 
     def _convert(self, at: Nanos) -> float:
         return (at - self.origin_ns) / SECOND
+
+
+def _explain(publish: Publish) -> str:
+    return publish.error or "no response by the end of the run"
 
 
 def build_table(rows: Iterable[Sequence[object]], columns: Sequence[str]) -> pd.DataFrame:

@@ -25,6 +25,7 @@ from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.deployments.real.cluster import RealCluster
 from sim.deployments.real.simulated_fleet import SimulatedFleet, build_programs
 from sim.experiments.client import Client
+from sim.experiments.environment import ExperimentEnvironment
 from sim.experiments.wiretap import StreamDirectory, Wiretap
 from sim.faults.targets import Host
 from sim.histories.history import History
@@ -82,7 +83,8 @@ class Runner:
         """The return value of each program, which is ``UNKNOWN`` until it returns."""
         self.usage = StreamUsage()
         """The features that the streams of the plan and of the programs have used."""
-        self._error: Exception | None = None
+        self._error: BaseException | None = None
+        self._env: ExperimentEnvironment | None = None
         self._cluster: Served | RealCluster
         self._streams: StreamDirectory
 
@@ -165,15 +167,19 @@ class Runner:
 
     def _run_process(self, name: str, world: World, _cluster: Cluster) -> ProcessGenerator:
         yield world.timeout((self._starts[name] - CONNECTING_MS) * MILLISECOND)
-        client = Client(world, self._cluster, self._streams, name, self._origin)
+        env = self._env = self._env or ExperimentEnvironment(world, self._origin, self._end_with_error)
+        client = Client(world, self._cluster, self._streams, name, env)
         yield world.timeout(CONNECTING_MS * MILLISECOND)
-        try:
-            steps = self._programs.processes[name](client)
-            _check_kind(name, "a generator; use `yield`", is_right=inspect.isgenerator(steps))
-            self.returned[name] = yield from steps
-        except Exception as error:
-            self._error = error
-            raise _ProgramError(name) from error
+        env.process(self._run_function(name, client))
+
+    def _run_function(self, name: str, client: Client) -> ProcessGenerator:
+        steps = self._programs.processes[name](client)
+        _check_kind(name, "a generator; use `yield`", is_right=inspect.isgenerator(steps))
+        self.returned[name] = yield from steps
+
+    def _end_with_error(self, error: BaseException) -> None:
+        self._error = error
+        raise _ProgramError(repr(error))
 
     # -- coroutines ---------------------------------------------------------------------------------------------
 

@@ -7,8 +7,10 @@ import pickle
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from io import BytesIO
 from itertools import product
-from types import ModuleType
+from operator import itemgetter
+from types import LazyImportType, ModuleType
 from typing import TYPE_CHECKING
 
 import cloudpickle
@@ -41,8 +43,9 @@ def sweep(
     """Run ``build(**combination)`` for every combination of ``parameters`` with every seed, and return one row each.
 
     A number of ``seeds`` stands for 1 to that number. A row has the parameters, the seed, the figures, each program's
-    return value, the values that ``columns`` takes from the result, ``known_bugs``, and the server in ``ran_on``. An
-    unknown value is ``pandas.NA``. ``jobs`` is the number of processes, by default one per core.
+    return value, the values that ``columns`` takes from the result, ``reasons``, ``known_bugs``, and the server in
+    ``ran_on``. An endless time is ``inf``, and an unknown value is ``pandas.NA``. ``jobs`` is the number of processes,
+    by default one per core.
     """
     for name, values in parameters.items():
         given: object = values
@@ -82,13 +85,21 @@ def _build_experiment(build: Callable[..., Experiment], combination: Mapping[str
     return experiment
 
 
+class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
+    def reducer_override(self, value: object) -> object:
+        """Copy what a lazy import stands for, because a function's globals may hold one that is still unresolved."""
+        if isinstance(value, LazyImportType):
+            return itemgetter(0), ([value.resolve()],)
+        return super().reducer_override(value)
+
+
 def _pack(value: object) -> bytes:
     """Serialize a value with its functions, which a worker could not import from a notebook or a script."""
     try:
-        packed: bytes = cloudpickle.dumps(value)
+        _Pickler(packed := BytesIO()).dump(value)
     except (pickle.PicklingError, TypeError) as error:
         raise TypeError(f"a sweep copies each program and its result, but {error}; create that object inside") from None
-    return packed
+    return packed.getvalue()
 
 
 def _play_case(case: bytes) -> bytes:
@@ -101,7 +112,7 @@ def _play_case(case: bytes) -> bytes:
         raise
     row = parameters | {"seed": seed}
     figures = {name: getattr(result, name) for name in FIGURES}
-    about = {"known_bugs": result.known_bugs, "ran_on": result.server}
+    about = {"reasons": result.reasons, "known_bugs": result.known_bugs, "ran_on": result.server}
     for part in (figures, result.returned, columns(result) if columns else {}, about):
         for name in row.keys() & part.keys():
             raise ValueError(f"the table would have two columns named {name!r}; rename the parameter or the program")

@@ -16,6 +16,7 @@ from sim.clients.session import Caller, no_responders
 from sim.deployments.deployment import Served
 from sim.deployments.real.cluster import RealCluster
 from sim.histories.history import History
+from sim.histories.payloads import read_value
 from sim.histories.records import Acked, Completed, Delivered, Invoked, Outcome, Requested
 from sim.histories.refusals import INDEFINITE_ERRORS
 from sim.histories.requests import history_record_for_request
@@ -107,7 +108,7 @@ class Wiretap:
         elif stream := self._streams.find_stream(subject):
             identity = _decode(headers.get(message.headers(), b"Nats-Msg-Id") or b"")
             operation = self._operations[message.reply] = history.number()
-            details = stream, _decode(message.payload()), identity, _decode(subject)
+            details = stream, read_value(message.payload()), identity, _decode(subject)
             rolls_up = headers.has_header(message.headers(), b"Nats-Rollup")
             history.add(Invoked(history.now, self.name, operation, *details, rolls_up=rolls_up))
 
@@ -126,7 +127,7 @@ class Wiretap:
     def _record_received(self, message: MsgReceived) -> None:
         history = self._history
         if (ack := parse_ack_subject(message.reply)) is not None:
-            consumer, value = f"{ack.stream}/{ack.consumer}", _decode(message.payload)
+            consumer, value = f"{ack.stream}/{ack.consumer}", read_value(message.payload)
             history.add(Delivered(history.now, self.name, consumer, ack.seq, ack.delivery, value))
         elif (operation := self._operations.pop(message.subject, None)) is not None:
             history.add(self._read_outcome(operation, message))

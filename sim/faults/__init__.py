@@ -34,6 +34,7 @@ from sim.faults.processes import (
     SlowProcess,
     Upgrade,
 )
+from sim.faults.rolling_update import RollingUpdate
 from sim.faults.targets import LEADER
 from sim.limits import Millis
 from sim.world.cues import Cue
@@ -44,8 +45,8 @@ __all__ = [
     "LEADER", "Ambush", "BadWeather", "BitFlips", "Blow", "Bridge", "ClockDrift", "ClockJump", "Clog", "Cue",
     "Decommission", "DiskFull", "Fate", "Fault", "FileClass", "Grow", "HandOver", "Kill", "LameDuck", "LostDisk",
     "Millis", "MisdirectedWrites", "Move", "Partition", "Pause", "PowerFailure", "Quota", "Reconfigure", "Rekey",
-    "Replace", "Reshape", "Ring", "RollingRestart", "SlowClient", "SlowDisk", "SlowLinks", "SlowProcess",
-    "StaleRestore", "StepDown", "Swizzle", "Truncation", "Upgrade", "Victim", "describe", "targets",
+    "Replace", "Reshape", "Ring", "RollingRestart", "RollingUpdate", "SlowClient", "SlowDisk", "SlowLinks",
+    "SlowProcess", "StaleRestore", "StepDown", "Swizzle", "Truncation", "Upgrade", "Victim", "describe", "targets",
 ]  # fmt: skip
 
 Fault = (
@@ -83,6 +84,7 @@ Fault = (
     | Grow
     | Replace
     | Decommission
+    | RollingUpdate
     | Ambush
 )
 

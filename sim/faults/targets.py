@@ -7,6 +7,7 @@ faults change the same setting, such as a clock's drift, the most recent fault t
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, unique
+from functools import partial
 from typing import Annotated, Final, Protocol, final, runtime_checkable
 
 import msgspec
@@ -49,6 +50,8 @@ class FaultyDisk(Protocol):
     sync_ns: Nanos
     full: bool
     left: int
+    bytes_per_second: int
+    busy_until: Nanos
 
     def misdirect_appends(self, count: int, /) -> None:
         """Send the next ``count`` appends to wrong locations."""
@@ -159,6 +162,9 @@ class Operated(Protocol):
     def ask(self, request: str, body: dict[str, object], heard: Callable[[Reply], None]) -> None:
         """Send one request to ``$JS.API.<request>`` as a user of the account that is allowed to send it."""
 
+    def probe_readiness(self, server: str, heard: Callable[[bool], None]) -> None:
+        """Ask a running server for ``/healthz``, and tell ``heard`` whether it succeeded."""
+
     def members(self) -> Members:
         """Return the meta group's committed membership, which is empty if the group has no leader."""
 
@@ -193,6 +199,9 @@ class FaultContext:
     leaves: Sequence[Deployment] = ()
     """The leaf nodes of which ``deployment`` is the hub."""
     sites: tuple[Site, ...] = ()
+    start_up_ns: Nanos = 0
+    """The time from the start of a server until its process runs."""
+    disk_bytes_per_second: int = 0
 
     @property
     def hosts(self) -> list[Host]:
@@ -289,7 +298,17 @@ class FaultContext:
         self.history.mark(Mark.POWER_FAILED, host.name, detail=f"{lost} writes lost")
 
     def start(self, host: Host) -> None:
-        """Start a server if it is down."""
+        """Start a server if it is down. It stays down if another fault strikes it during its start-up time."""
+        if self.start_up_ns and not self.is_over:
+            self.world.after(self.start_up_ns, partial(self._finish_start_up, host))
+        else:
+            self._run_process(host)
+
+    def _finish_start_up(self, host: Host) -> None:
+        if not self.holders.get((Held.DOWN, host.name)):
+            self._run_process(host)
+
+    def _run_process(self, host: Host) -> None:
         if host.life is ProcessState.DOWN:
             self.history.mark(Mark.STARTED, host.name)
             host.start()

@@ -17,6 +17,8 @@ from sim.histories.scenario_checks import CrossingsChecked, FlowChecked
 
 CONNECTION_BROKE: Final = "the connection broke"
 """The error text for an operation whose response may have been lost because the connection broke."""
+GAVE_UP: Final = "gave up: "
+"""The start of the error text of a publish that its client abandoned, and that no server has refused for good."""
 
 
 @unique
@@ -387,6 +389,8 @@ class Sized(msgspec.Struct, frozen=True, tag="sized", omit_defaults=True):
     size: int
     deleted: int = 0
     """The number of deleted messages between the stream's first and last sequence."""
+    is_unwritten: bool = False
+    """Whether the server's disk needs more than a second to write what the server has accepted."""
 
 
 @final

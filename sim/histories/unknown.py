@@ -45,4 +45,4 @@ class Unknown:
 
 
 UNKNOWN: Final = Unknown()
-"""A value that the history does not show, such as the length of a stall that never ended."""
+"""A value that the history does not show, such as the loss of a stream that nobody has read."""

@@ -36,6 +36,8 @@ class Disk:
         self.sync_ns: Nanos = MILLISECOND
         self.full = False
         self.left = -1
+        self.bytes_per_second = 0
+        self.busy_until: Nanos = 0
         self.files = StoreFolder(directory, before_damage=self._forget_changes)
         self._rng = rng
         self._changes = 0

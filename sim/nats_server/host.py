@@ -163,7 +163,7 @@ class ServerHost:
     def _schedule_step(self) -> None:
         if not self._is_step_due:
             self._is_step_due = True
-            self._world.after(_WAKE_NS + self.step_ns, self._take_step)
+            self._world.at(max(self._world.now + _WAKE_NS + self.step_ns, self.disk.busy_until), self._take_step)
 
     def _take_step(self) -> None:
         self._is_step_due = False
@@ -192,6 +192,9 @@ class ServerHost:
         kind, first, second, third, fourth, data = record
         if kind == Kind.CHANGE:
             self.disk.record_change(first, second, third, fourth, data)
+            if speed := self.disk.bytes_per_second:  # The server seldom fsyncs, so it waits for its appends instead.
+                takes = max(0, fourth - second) * SECOND // speed
+                self.disk.busy_until = max(self.disk.busy_until, self._world.now) + takes
         elif Kind.LISTEN <= kind <= Kind.CLOSE:
             self.sockets.handle_record(kind, first, second, data)
         elif kind == Kind.SYNCED:

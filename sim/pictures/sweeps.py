@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from math import inf
 from typing import TYPE_CHECKING, Final
 
 from matplotlib.axes import Axes
@@ -21,8 +22,8 @@ _UNITS: Final = {"seconds": " [s]", "ms": " [ms]"}
 def compare(table: pd.DataFrame, *columns: str, by: Sequence[str] = ()) -> Figure:
     """Return one panel for each column of a sweep's table. A bar shows the largest value, and a dot each run.
 
-    ``by`` names the columns that label the bars, by default the parameters. An unknown value is hatched. Raise
-    ``ValueError`` if the table lacks a column.
+    ``by`` names the columns that label the bars, by default the parameters. An infinite or unknown value is hatched.
+    Raise ``ValueError`` if the table lacks a column.
     """
     names = list(map(str, table.columns))
     by = [by] if isinstance(by, str) else list(by) or names[: max(1, names.index("seed") if "seed" in names else 0)]
@@ -49,11 +50,12 @@ def _format_number(value: float) -> str:
 
 
 def _draw_bars(axes: Axes, groups: Sequence[pd.Series[float]], color: str) -> None:
-    top = max((float(value) for values in groups for value in values.dropna()), default=0) or 1
+    top = max((float(value) for values in groups for value in values.dropna() if value < inf), default=0) or 1
     for row, values in enumerate(groups):
-        known = [float(value) for value in values.dropna()]
+        known = [float(value) for value in values.dropna() if value < inf]
         if len(known) < len(values):
-            bar, label = axes.barh(row, top, 0.7, facecolor="none", edgecolor=FAULT, hatch="//"), "unknown"
+            bar = axes.barh(row, top, 0.7, facecolor="none", edgecolor=FAULT, hatch="//")
+            label = "endless" if inf in list(values.dropna()) else "unknown"
         else:
             bar, label = axes.barh(row, max(known), 0.7, color=color, alpha=0.8), _format_number(max(known))
         axes.bar_label(bar, [label], padding=5, fontsize=8)

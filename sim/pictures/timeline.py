@@ -1,34 +1,40 @@
 """Draws a run from its history: leadership, faults, and the impact on clients.
 
-The figure has three panels that share a time axis:
+The figure has four panels that share a time axis:
 
 - The *Servers* panel has one horizontal bar per server. A server's bar is coloured by term while the server is leader,
   hatched while the server is down or paused, and outlined while the server is partitioned.
 - The *Publishes* panel plots each publish by invocation time and latency. Publishes with an unknown outcome appear at
   the top of the panel.
 - The *Messages* panel shows the cumulative numbers of acknowledged and delivered messages.
+- The *Backlog* panel shows the messages that wait at the publishers, and for the workers of each consumer.
 
-Fault periods are shaded across all panels, and a vertical line marks the time at which all faults are healed.
+A stripe under a server's bar marks its lame duck mode and its catch-up. Fault periods are shaded across all panels, and
+a vertical line marks the end of the last fault.
 """
 
 import warnings
+from itertools import cycle
 from pathlib import Path
 from typing import Final
 
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
-from matplotlib.ticker import AutoLocator, FuncFormatter, NullFormatter
+from matplotlib.ticker import AutoLocator, FuncFormatter, MaxNLocator, NullFormatter
 
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
+from sim.analysis.backlogs import count_unacknowledged, count_undelivered
 from sim.analysis.fault_intervals import fault_intervals, merge_fault_intervals
 from sim.analysis.flows import Flows
 from sim.analysis.lanes import Lane, Role, Span, groups, lanes
 from sim.analysis.outcomes import PublishOutcome, classify_publishes
+from sim.analysis.redundancy import list_replica_spans
 from sim.checkers.evidence import Evidence, Publish, collect
 from sim.checkers.headline import describe_result
 from sim.checkers.verdict import CheckResult
+from sim.faults.rolling_update import LAME_DUCK
 from sim.histories.history import History
-from sim.histories.records import Began, Outcome
+from sim.histories.records import Began, Mark, Outcome
 from sim.pictures.figures import COLORS, FAULT, INK, QUIET, legend, literal, tidy
 from sim.plans.plan import plan_of
 from sim.plans.server_choice import describe_server
@@ -47,13 +53,17 @@ _DOTS: Final = {
     PublishOutcome.RECOVERED: ("#8e5bb5", "x", 30),
     PublishOutcome.NOT_STORED: ("#9a7b1f", "x", 30),
     PublishOutcome.UNKNOWN: (QUIET, "x", 30),
-    PublishOutcome.REFUSED: (QUIET, "v", 24),
+    PublishOutcome.REFUSED: ("#4b3621", "v", 24),
     PublishOutcome.REMOVED: ("#9fb6cf", "o", 9),
     PublishOutcome.TWICE: ("#c2477f", "*", 60),
     PublishOutcome.NOT_COPIED: ("#7a1f1f", "X", 60),
     PublishOutcome.LOST: (BAD, "P", 60),
 }
 """The colour, marker and size for each publish outcome. The most important outcomes are drawn last, on top."""
+_CONSUMER_COLORS: Final = ("#3a9d5d", "#7a8b1e", "#5b4a9e", "#b5651d", "#1f6f78", "#a23b72")
+_LAME_DUCK: Final = "#e0b100"
+_RANGE_MIN: Final = 12
+"""The least range of an axis. A latency axis then has a label, and one waiting message does not fill a panel."""
 _LANE: Final = 0.62
 _TITLE_LENGTH: Final = 115
 
@@ -61,27 +71,27 @@ _TITLE_LENGTH: Final = 115
 def draw(history: History, judgement: CheckResult | None = None, *, origin: Nanos = 0) -> Figure:
     """Return the timeline figure for a run. The time axis starts at ``origin``, and counts from there."""
     evidence = collect(history)
-    figure = Figure(figsize=(12, 7.2), layout="constrained", dpi=120)
-    heights = [0.5 + 0.42 * max(1, len(evidence.servers)), 3.2, 1.8]
-    servers, publishes, messages = figure.subplots(3, 1, sharex=True, height_ratios=heights)
+    figure = Figure(figsize=(12, 8.2), layout="constrained", dpi=120)
+    heights = [0.5 + 0.42 * max(1, len(evidence.servers)), 2.8, 1.6, 1.4]
+    servers, publishes, messages, backlog = figure.subplots(4, 1, sharex=True, height_ratios=heights)
     led = groups(evidence)
     _draw_server_role_lanes(servers, lanes(evidence, next(iter(led), "")), origin)
+    _draw_phases(servers, evidence)
     is_silent = not led and len(evidence.servers) > 1
     title = "servers (no leader was recorded)" if is_silent else "servers"
     servers.set_title(title, loc="left", fontsize=10, color=INK)
     _draw_publish_latencies(publishes, evidence)
     _draw_message_counts(messages, evidence)
-    if evidence.quiet_at is not None:
-        healed = " all faults healed"
-        servers.annotate(
-            healed, (evidence.quiet_at / SECOND, 1), xycoords=("data", "axes fraction"), fontsize=8, color=HEAL
-        )
-    for axes in (servers, publishes, messages):
+    _draw_backlogs(backlog, evidence)
+    if (healed := _find_end_of_faults(evidence)) is not None:
+        place = healed / SECOND, 1
+        servers.annotate(" all faults healed", place, xycoords=("data", "axes fraction"), fontsize=8, color=HEAL)
+    for axes in (servers, publishes, messages, backlog):
         _shade_fault_periods(axes, evidence)
         tidy(axes)
     plan, is_real = plan_of(history), any(began.real for began in history.of(Began))
     is_simulated = plan is not None and (not is_real or (plan.setup is not None and plan.setup.real))
-    messages.set_xlabel("simulated time [s]" if is_simulated else "time [s]", color=QUIET)
+    backlog.set_xlabel("simulated time [s]" if is_simulated else "time [s]", color=QUIET)
     if origin:
         ticks = AutoLocator().tick_values(0, (evidence.ended_at - origin) / SECOND)
         messages.set_xticks([origin / SECOND + tick for tick in ticks], [f"{tick:g}" for tick in ticks])
@@ -149,6 +159,8 @@ def _draw_publish_latencies(axes: Axes, evidence: Evidence) -> None:
             label = f"{fate} ({len(shown)})"
             axes.scatter(xs, ys, s=size, c=color, marker=marker, label=label, alpha=0.8, linewidths=1)
     axes.set_yscale("log")
+    low, high = axes.get_ylim()
+    axes.set_ylim(min(low, high / _RANGE_MIN), high)
     axes.yaxis.set_major_formatter(FuncFormatter(_format_latency_tick))
     axes.yaxis.set_minor_formatter(NullFormatter())
     axes.set_ylabel("latency", color=QUIET)
@@ -177,12 +189,12 @@ def _draw_message_counts(axes: Axes, evidence: Evidence) -> None:
                 first_acks[key] = min(each.effective_by, first_acks.get(key, each.effective_by))
     acked = sorted(first_acks.values())
     _draw_cumulative_count(axes, acked, "acknowledged", OK)
-    for consumer in evidence.consumers:
+    for consumer, color in zip(evidence.consumers, cycle(_CONSUMER_COLORS), strict=False):
         first: dict[tuple[int, str], Nanos] = {}
         for record in evidence.delivered:
             if record.consumer == consumer:
                 first.setdefault((record.seq, record.value), record.at)
-        _draw_cumulative_count(axes, sorted(first.values()), f"delivered to {literal(consumer)}", COLORS[2])
+        _draw_cumulative_count(axes, sorted(first.values()), f"delivered to {literal(consumer)}", color)
     axes.set_title("messages", loc="left", fontsize=10, color=INK)
     legend(axes, "lower right")
 
@@ -192,12 +204,59 @@ def _draw_cumulative_count(axes: Axes, times: list[Nanos], label: str, color: st
     axes.plot(xs, range(len(xs)), drawstyle="steps-post", color=color, linewidth=1.6, label=f"{label} ({len(times)})")
 
 
+def _draw_backlogs(axes: Axes, evidence: Evidence) -> None:
+    flows = Flows(evidence)
+    series = [("waiting for an ack", count_unacknowledged(flows), INK)]
+    for consumer, color in zip(evidence.consumers, cycle(_CONSUMER_COLORS), strict=False):
+        series.append((f"waiting for {literal(consumer)}", count_undelivered(flows, consumer), color))
+    for label, points, color in series:
+        counts = [0, *(count for _, count in points)]
+        times = [0.0, *(at / SECOND for at, _ in points), evidence.ended_at / SECOND]
+        name = f"{label} (at most {max(counts):,})"
+        axes.plot(times, [*counts, counts[-1]], drawstyle="steps-post", color=color, linewidth=1.2, label=name)
+    axes.set_ylim(0, max(_RANGE_MIN, axes.get_ylim()[1]))
+    axes.yaxis.set_major_locator(MaxNLocator(4, integer=True))
+    axes.set_title("backlog", loc="left", fontsize=10, color=INK)
+    legend(axes, "upper right")
+
+
+def _draw_phases(axes: Axes, evidence: Evidence) -> None:
+    """Draw a stripe under a server's bar while it is a lame duck, and while one of its replicas is behind."""
+    rows = {server: row for row, server in enumerate(reversed(evidence.servers))}
+    faults = fault_intervals(evidence)
+    stops = [each for each in faults if each.mark is Mark.KILLED]
+    retiring = [
+        (
+            duck.server,
+            duck.begin,
+            min([duck.end, *(e.begin for e in stops if e.server == duck.server and e.begin >= duck.begin)]),
+        )
+        for duck in faults
+        if duck.detail == LAME_DUCK
+    ]
+    spans = (each for stream in evidence.observed for each in list_replica_spans(evidence, stream))
+    behind = [(each.server, each.begin, each.end) for each in spans if not each.is_current]
+    for label, color, phases in (("lame duck", _LAME_DUCK, retiring), ("catching up", INK, behind)):
+        if drawn := [
+            (rows[server] - 0.42, begin / SECOND, end / SECOND) for server, begin, end in phases if server in rows
+        ]:
+            axes.hlines(*zip(*drawn, strict=True), color=color, linewidth=3.5, label=label)
+    if retiring or behind:
+        axes.legend(loc="lower right", bbox_to_anchor=(1, 1.08), ncols=2, fontsize=8, frameon=False, borderpad=0)
+
+
+def _find_end_of_faults(evidence: Evidence) -> Nanos | None:
+    """Return the end of the last fault, unless there is none or it outlasts the run."""
+    end = max((each.end for each in fault_intervals(evidence)), default=evidence.ended_at)
+    return end if end < evidence.ended_at else None
+
+
 def _shade_fault_periods(axes: Axes, evidence: Evidence) -> None:
     """Shade the fault periods and mark the time at which all faults are healed."""
     for begin, end in merge_fault_intervals(fault_intervals(evidence)):
         axes.axvspan(begin / SECOND, end / SECOND, color=FAULT, alpha=0.06, linewidth=0)
-    if evidence.quiet_at is not None:
-        axes.axvline(evidence.quiet_at / SECOND, color=HEAL, linewidth=1.2, linestyle=":")
+    if (healed := _find_end_of_faults(evidence)) is not None:
+        axes.axvline(healed / SECOND, color=HEAL, linewidth=1.2, linestyle=":")
 
 
 def _draw_title(figure: Figure, history: History, result: CheckResult | None) -> None:

@@ -11,7 +11,20 @@ from typing import Annotated, Final, final
 import msgspec
 
 from refjs.support.wording import format_count
-from sim.limits import Count, HeaderText, Millis, Name, Number, Padding, PositiveMillis, Repeats, Text, Token
+from sim.limits import (
+    RATE_MAX,
+    Count,
+    HeaderText,
+    Millis,
+    Name,
+    Number,
+    Padding,
+    PositiveMillis,
+    Repeats,
+    Size,
+    Text,
+    Token,
+)
 
 STREAM: Final = "ORDERS"
 CONSUMER: Final = "worker"
@@ -33,6 +46,15 @@ class Ids(StrEnum):
     """All publishers in this mode use the same ID for their n-th message, so only one of the messages is stored."""
     NONE = "none"
     """Messages have no IDs, so a publish with an unknown outcome is not retried, to avoid storing it twice."""
+
+
+@unique
+class Arrivals(StrEnum):
+    """Selects how the messages of an `offer` are spread over time."""
+
+    STEADY = "steady"
+    POISSON = "poisson"
+    """The messages arrive independently of each other."""
 
 
 @unique
@@ -113,6 +135,58 @@ class Publish(_Action, tag="publish", frozen=True):
     """With ``until_ms``, the time of the first publish. The client connects at ``at_ms``."""
     until_ms: Millis = 0
     """If set, the client stops at this time, and ``every_ms`` counts from each publish instead of from its response."""
+
+
+@final
+class Offer(_Action, tag="offer", frozen=True):
+    """Messages arrive at a publisher at ``rate`` per second until ``until_ms``, whether or not the servers are well.
+
+    The publisher holds up to ``buffer`` messages, and has up to ``in_flight`` of them on their way.
+    """
+
+    client: Name
+    rate: Annotated[float, msgspec.Meta(gt=0, le=RATE_MAX)]
+    until_ms: Millis
+    from_ms: Millis = 0
+    """When the messages start to arrive. The client connects at ``at_ms``."""
+    count: Number = 0
+    """The largest number of messages, or 0 for no limit."""
+    arrivals: Arrivals = Arrivals.STEADY
+    burst: Repeats = 1
+    """The number of messages that arrive at once."""
+    seed: Number = 0
+    stream: Name = STREAM
+    subject: Token = ""
+    size: Size = 0
+    """The size to which each payload is padded."""
+    ids: bool = True
+    """Whether each message has a ``Nats-Msg-Id``. Without one, a message that may be stored is not retried."""
+    buffer: Count = 100_000
+    in_flight: Repeats = 256
+    timeout_ms: PositiveMillis = 2_000
+    backoff_ms: Annotated[tuple[Millis, ...], msgspec.Meta(min_length=1)] = (250,)
+    """The pause before each further attempt. The last value repeats."""
+    attempts: Number = 0
+    """The largest number of attempts, or 0 for no limit."""
+    retries_timeouts: bool = True
+    """Whether timeouts and transient errors are retried. "No responders" always is."""
+    give_up_ms: PositiveMillis = 30_000
+    """The time after its arrival from which a message is no longer sent."""
+    switch_after_ms: PositiveMillis = 2_000
+    """How long the server may leave every publish unanswered before the client connects to another."""
+
+
+@final
+class Fill(_Action, tag="fill", frozen=True):
+    """An administrator stores ``count`` old messages with ``size`` bytes each, which the history does not record.
+
+    A consumer with ``deliver_policy: new`` is created afterwards.
+    """
+
+    count: Count
+    size: Size
+    stream: Name = STREAM
+    subject: Token = ""
 
 
 @final
@@ -491,7 +565,9 @@ Action = (
     | Delete
     | DeleteMessages
     | RemovePeer
+    | Fill
     | Publish
+    | Offer
     | Contend
     | KeyValue
     | Burst
@@ -512,7 +588,7 @@ Action = (
     | Program
 )
 
-Serving = Publish | Contend | KeyValue | Burst | Send | Vary | Pull | Work | Follow | Inspect
+Serving = Publish | Offer | Contend | KeyValue | Burst | Send | Vary | Pull | Work | Follow | Inspect
 """The workload actions that a named client performs."""
 Examination = Converse | Play | Backup | Meddle | Survey
 """The actions that test the server step by step. Each of these actions starts after the previous one has finished."""
@@ -572,6 +648,8 @@ def describe_action(action: Action) -> str:
             return f"{action.service} crashes, and restarts after {action.lasting_ms / 1000:g} s"
         case Step():
             return action.event
+        case Fill():
+            return f"{action.stream} is filled with {format_count(action.count, 'message')} of {action.size:,} bytes"
         case Program():
             return f"the program {action.client} starts"
         case Purge() | Update() | UpdateConsumer() | PauseConsumer() | Delete() | DeleteMessages() | RemovePeer():
@@ -606,6 +684,9 @@ def _describe_workload_action(action: Serving) -> str:
             messages = f"{action.count:,} messages" if action.count > 1 else "one message"
             pace += f", from {action.from_ms / 1000:g} s until {action.until_ms / 1000:g} s" if action.until_ms else ""
             return f"publishes {messages} to {action.stream}{pace}{ids}"
+        case Offer():
+            span = f"from {action.from_ms / 1000:g} s until {action.until_ms / 1000:g} s"
+            return f"gets {action.rate:g} messages per second for {action.stream} ({action.arrivals}), {span}"
         case Contend():
             often, keys = format_count(action.count, "time"), format_count(action.keys, "key")
             return f"attempts compare-and-set {often} on {keys} of {action.stream}"

@@ -8,7 +8,7 @@ from sim.plans.plan import Plan
 
 RESTARTS: Final = (
     f.Kill, f.RollingRestart, f.LameDuck, f.BitFlips, f.Truncation, f.StaleRestore, f.LostDisk, f.Upgrade,
-    f.PowerFailure, f.Reconfigure, f.Rekey, f.DiskFull, f.MisdirectedWrites,
+    f.PowerFailure, f.Reconfigure, f.Rekey, f.DiskFull, f.MisdirectedWrites, f.RollingUpdate,
 )  # fmt: skip
 """The faults that always restart their servers."""
 _CONDITIONS: Final[dict[str, tuple[type[object], ...]]] = {

@@ -1,6 +1,7 @@
 """The nemesis injects a plan's faults, and heals each fault when it expires or at ``heal_ms``."""
 
 from collections.abc import Sequence
+from functools import partial
 from typing import final
 
 from simpy.events import ProcessGenerator
@@ -43,8 +44,14 @@ class Nemesis:
 
     def schedule_faults(self, plan: Plan) -> None:
         """Schedule the plan's faults, or raise ``BadPlanError`` if the deployment does not support one of them."""
-        deployment = self._context.deployment
-        self._context.sites = Locations(plan.setup or Setup(), plan.clients or ()).sites
+        deployment, setup = self._context.deployment, plan.setup or Setup()
+        self._context.sites = Locations(setup, plan.clients or ()).sites
+        self._context.start_up_ns = setup.start_up_ms * MILLISECOND
+        if setup.limited_from_ms:
+            self._context.network.is_limited = False
+            self._world.at(setup.limited_from_ms * MILLISECOND, partial(self._limit_bandwidth, setup))
+        else:
+            self._limit_bandwidth(setup)
         for fault in plan.faults:
             if isinstance(fault, Operation) and not isinstance(deployment, Operated):
                 raise BadPlanError(f"the fault at {fault.at_ms} ms needs a cluster of JetStream servers")
@@ -52,6 +59,11 @@ class Nemesis:
             for host in deployment.hosts:
                 deployment.configure(host.name, AccountSettings())
         self._world.process(self._run_plan(plan))
+
+    def _limit_bandwidth(self, setup: Setup) -> None:
+        self._context.network.is_limited, self._context.disk_bytes_per_second = True, setup.disk_bytes_per_second
+        for host in self._context.hosts:
+            host.disk.bytes_per_second = setup.disk_bytes_per_second
 
     def _run_plan(self, plan: Plan) -> ProcessGenerator:
         faults = [self._world.process(self._inject_and_heal_fault(fault)) for fault in plan.faults]

@@ -97,6 +97,9 @@ _SELDOM: Final = (
     "config",
     "supercluster",
     "written_back_ms",
+    "start_up_ms",
+    "disk_bytes_per_second",
+    "limited_from_ms",
 )
 """The setup fields that are written to a plan only if they are set."""
 

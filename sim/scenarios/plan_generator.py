@@ -24,6 +24,7 @@ from sim.faults import (
     Pause,
     PowerFailure,
     Reshape,
+    RollingUpdate,
     SlowDisk,
     StepDown,
     Upgrade,
@@ -40,9 +41,11 @@ from sim.plans.actions import (
     Converse,
     Crash,
     Delete,
+    Fill,
     Ids,
     Inspect,
     Meddle,
+    Offer,
     Play,
     Program,
     Publish,
@@ -124,6 +127,7 @@ _FEATURES: Final = (
 _CHANGING: Final = (Scale, Ask, Update, UpdateConsumer, Delete)
 _SPECIAL: Final = (
     AddStream, AddConsumer, *_CHANGING, Crash, Send, Vary, Converse, Play, Backup, Meddle, Survey, Step, Program,
+    Offer, Fill,
 )  # fmt: skip
 """The types of client action that cannot be generated automatically from their field definitions.
 
@@ -132,7 +136,8 @@ If generated plans use one of these action types, this module has a dedicated ge
 _OTHERS: Final = tuple(kind for kind in get_args(Action) if kind not in _SPECIAL)
 _DURATIONS: Final = ("retention", "storage")
 """The stream settings that cannot be updated."""
-_FAULTS: Final = tuple(kind for kind in get_args(Fault) if kind is not Upgrade)
+_FAULTS: Final = tuple(kind for kind in get_args(Fault) if kind not in (Upgrade, RollingUpdate))
+"""A rolling update takes longer than a generated plan."""
 _OF_DISKS: Final = (Cue.STARTS, Cue.SYNCS, Cue.CREATES_A_FILE, Cue.REPLACES_A_FILE, Cue.REMOVES_A_FILE)
 _OF_SNAPSHOTS: Final = (Cue.SENDS_A_SNAPSHOT, Cue.HOLDS_PART_OF_A_SNAPSHOT, Cue.INSTALLS_A_SNAPSHOT)
 _BLOWS: Final = (Blow.KILL, Blow.POWER_FAILURE, Blow.PARTITION, Blow.PAUSE, Blow.POWER_FAILURE)

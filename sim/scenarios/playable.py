@@ -22,7 +22,7 @@ _NEED_SIMULATED_SERVERS: Final = {
 _PLAYED: Final = (
     f.Kill, f.Pause, f.RollingRestart, f.Upgrade, f.Reconfigure, f.LameDuck, f.Partition, f.Bridge, f.Ring, f.Clog,
     f.Swizzle, f.SlowLinks, f.SlowClient, f.BadWeather, f.LostDisk, f.BitFlips, f.Truncation, f.StaleRestore,
-    f.StepDown, f.Reshape, f.HandOver, f.Move, f.Grow, f.Replace, f.Decommission, f.Quota, f.Rekey,
+    f.StepDown, f.Reshape, f.HandOver, f.Move, f.Grow, f.Replace, f.Decommission, f.Quota, f.Rekey, f.RollingUpdate,
 )  # fmt: skip
 _CLOCK: Final = "the servers share this machine's clock"
 _DISK: Final = "a real disk cannot be controlled without root"

@@ -1,6 +1,7 @@
 """Measures the impact of a failure from a history, which may come from a simulated or from a real cluster."""
 
 from collections.abc import Sequence
+from math import inf
 from typing import final
 
 import msgspec
@@ -57,7 +58,7 @@ def measure_failure_impact(history: History, clients: Sequence[Action] = ()) -> 
 
 
 def _number_or_none[Number: (int, float)](figure: Number | Unknown) -> Number | None:
-    return None if isinstance(figure, Unknown) else figure
+    return None if isinstance(figure, Unknown) or figure == inf else figure
 
 
 def had_acks_before_failure(history: History, plan: Plan) -> bool:

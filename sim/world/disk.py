@@ -26,7 +26,7 @@ from typing import Final, assert_never, final
 
 from refjs.core.storage.disk import DiskError, DiskFull, Unreadable
 from refjs.core.types.rng import Rng
-from refjs.core.types.units import MILLISECOND, Nanos
+from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from sim.world.batched_rng import BatchedRng
 from sim.world.cues import Cue
 from sim.world.world import World
@@ -226,6 +226,8 @@ class SimDisk:
         "_visible",
         "_world",
         "bad_range",
+        "busy_until",
+        "bytes_per_second",
         "capacity",
         "failed_reads",
         "full",
@@ -250,6 +252,10 @@ class SimDisk:
     ) -> None:
         self.sync_ns = sync_ns
         self.jitter_ns = jitter_ns
+        self.bytes_per_second = 0
+        """The speed of writing, or 0 for no limit. An fsync waits for all earlier writes."""
+        self.busy_until: Nanos = 0
+        """When the disk will have written everything so far."""
         self.full = False
         """Whether the disk is full and rejects every write that needs more space."""
         self.capacity = -1
@@ -387,7 +393,7 @@ class SimDisk:
         """Start an fsync of all previous writes, and call ``done`` on completion unless the power fails first."""
         self._emit_fault_trigger_event(Cue.SYNCS)
         delay = self.sync_ns + self._batched_rng.below(self.jitter_ns + 1)
-        self._world.after(delay, _Sync(self, done))
+        self._world.after(delay + max(0, self.busy_until - self._world.now), _Sync(self, done))
 
     def complete(self, upto: int) -> None:
         """Complete an fsync of the first ``upto`` writes.
@@ -457,6 +463,9 @@ class SimDisk:
         if self.capacity >= 0 and isinstance(write, _Append | _Replace) and self.used + len(write.data) > self.capacity:
             raise DiskFull("no space left on device")
         self.written += 1
+        if self.bytes_per_second and isinstance(write, _Append | _Replace):
+            takes = len(write.data) * SECOND // self.bytes_per_second
+            self.busy_until = max(self.busy_until, self._world.now) + takes
         _apply_write(self._visible, write)
         if self._strays and isinstance(write, _Append) and self._durable:
             self._strays -= 1

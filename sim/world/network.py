@@ -97,6 +97,7 @@ class Network:
         "_world",
         "carried",
         "counts_bytes",
+        "is_limited",
         "lost",
         "socket_bytes",
     )
@@ -105,6 +106,8 @@ class Network:
         self.weather = weather
         self.carried = 0
         self.lost = 0
+        self.is_limited = True
+        """Whether the links' limits on bandwidth apply."""
         self.socket_bytes = 0
         """The bytes that the kernels hold for each direction of a new connection, or 0 for no limit."""
         self._world = world
@@ -205,7 +208,7 @@ class Network:
         delay = link.latency_ns + link.slow_ns + self._batched_rng.below(self._jitter_ns + 1)
         if link.spread_ns or link.bytes_per_second:
             delay += generate_spread(self._batched_rng, link.spread_ns)
-        if link.bytes_per_second:
+        if link.bytes_per_second and self.is_limited:
             now, queue = self._world.now, link.queue
             queue.free_at = max(now, queue.free_at) + size * SECOND // link.bytes_per_second
             delay += queue.free_at - now

@@ -105,6 +105,12 @@ class Setup(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Whether the real servers of each region form a cluster of their own, with gateways to the others."""
     written_back_ms: Millis = 0
     """When the operating systems of real servers write back every file, or 0 if only an fsync makes a write durable."""
+    start_up_ms: Millis = 0
+    """The time from the restart of a server until its process runs."""
+    disk_bytes_per_second: Number = 0
+    """The speed at which each disk writes, or 0 for no limit."""
+    limited_from_ms: Millis = 0
+    """The time before which links and disks have no limit on their speed, so that a stream can be filled."""
     profile: str | None = None
     """The name of ``release`` in stored plans. Its value moves there."""
 

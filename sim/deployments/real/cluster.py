@@ -18,7 +18,7 @@ from sim.deployments.console import Console
 from sim.deployments.real.configuration import OPERATOR_USER
 from sim.deployments.real.final_state import FinalState
 from sim.deployments.real.fleet import Fleet, Machine
-from sim.deployments.real.monitoring import Monitor
+from sim.deployments.real.monitoring import Monitor, request_health
 from sim.faults import Ambush
 from sim.faults.targets import Reply
 from sim.histories.file_change import FileChange
@@ -249,6 +249,10 @@ class RealCluster:
             heard(reply)
 
         self._console.request_once(request, body, note)
+
+    def probe_readiness(self, server: str, heard: Callable[[bool], None]) -> None:
+        """Tell ``heard`` whether a running server's ``/healthz`` succeeds."""
+        request_health(self._fleet, self._fleet.all[server], heard)
 
     def members(self) -> Members:
         """Return the members that the metadata leader reports, or no members if there is no leader."""

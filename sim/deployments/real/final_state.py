@@ -134,7 +134,12 @@ class FinalState:
             server: self._infer_details_from_info(server) if page is None else page for server, page in pages.items()
         }
         readers = [
-            ReplicaReader(replace(self._app, servers=(server,)), name, _sequence_range(detail.state))
+            ReplicaReader(
+                replace(self._app, servers=(server,)),
+                name,
+                _sequence_range(detail.state),
+                detail.state.bytes // (detail.state.messages or 1),
+            )
             for server, streams in held.items()
             for name, detail in streams.items()
         ]

@@ -130,6 +130,11 @@ class _PageRequest[T]:
         done(page if self._host.generation == self._generation else None)
 
 
+def request_health(fleet: Fleet[Any], host: Machine, heard: Callable[[bool], None]) -> None:
+    """Ask a server for ``/healthz``, and tell ``heard`` whether it succeeded."""
+    _PageRequest(fleet, host, "/healthz", dict[str, object], lambda page: heard(page is not None))
+
+
 def fetch_jsz_pages(fleet: Fleet[Any]) -> dict[str, Jsz | None]:
     """Wait for the ``/jsz`` page of each running server. The page is None for a server that does not serve one."""
     hosts = [host for host in fleet.remaining_hosts if host.life is ProcessState.RUNNING]

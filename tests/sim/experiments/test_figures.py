@@ -1,5 +1,6 @@
 """An experiment's figures answer design questions whose answers are known."""
 
+from math import inf
 from statistics import quantiles
 
 import pytest
@@ -53,12 +54,12 @@ def test_stall_spans_the_messages_that_a_publisher_abandons() -> None:
     assert result.refused + result.unanswered > 0
 
 
-def test_stall_without_an_end_is_unknown() -> None:
+def test_stall_without_an_end_is_infinite() -> None:
     """The publisher never gets another acknowledgement, even if the fault hit its very first message."""
     for at in (0, 3):
         result = Experiment(1, release="refjs", duration=5).publish(1).pause("n1", at=at, lasting=100).run()
-        assert (result.stall_seconds, result.recovery_seconds, result.latency_p99_ms) == (UNKNOWN,) * 3
-        assert result.publishes.latency_ms.isna().sum() == result.unanswered + result.refused == 1
+        assert (result.stall_seconds, result.recovery_seconds, result.latency_p99_ms) == (inf,) * 3
+        assert (result.publishes.latency_ms == inf).sum() == result.unanswered + result.refused == 5 - at
 
 
 def test_history_without_the_final_contents_has_an_unknown_loss() -> None:
@@ -75,7 +76,7 @@ def test_full_stream_refuses_and_slow_worker_misses_messages() -> None:
         Experiment(1, release="refjs", duration=10, settle=1).stream(max_msgs=3).publish(1).consume(handler=100).run()
     )
     assert (full.acknowledged, full.refused, full.lost) == (4, 6, 0)
-    assert (slow.lost, slow.missed, slow.backlog, slow.end_to_end_p50_seconds) == (0, 6, 3, UNKNOWN)
+    assert (slow.lost, slow.missed, slow.backlog, slow.end_to_end_p50_seconds) == (0, 6, 3, inf)
 
 
 def test_work_queue_and_filter_lose_and_miss_nothing() -> None:
@@ -144,7 +145,7 @@ def test_memory_stream_is_lost_if_all_its_servers_restart() -> None:
 
 
 def test_copy_that_is_still_behind_has_a_backlog_and_no_loss() -> None:
-    """The run ends before the hub has caught up, so the time to recover is unknown."""
+    """The run ends before the hub has caught up, so the time to recover is infinite."""
     experiment = (
         Experiment(1, release="refjs", duration=20, settle=0)
         .leaf_node("edge")
@@ -152,7 +153,7 @@ def test_copy_that_is_still_behind_has_a_backlog_and_no_loss() -> None:
         .stream("H", mirror="E")
     )
     result = experiment.publish(1).cut_off("edge", at=9.5, lasting=100).run()
-    assert (result.lost, result.backlog, result.recovery_seconds) == (0, 10, UNKNOWN)
+    assert (result.lost, result.backlog, result.recovery_seconds) == (0, 10, inf)
 
 
 @pytest.mark.needs("go")

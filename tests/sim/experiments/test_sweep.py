@@ -46,17 +46,18 @@ def test_script_without_a_main_guard_sweeps_its_closures_in_other_processes(tmp_
 
 
 @pytest.mark.long
-def test_unknown_figure_is_missing_in_the_table_and_named_in_the_picture() -> None:
-    """An endless stall is neither a number nor a short bar."""
+def test_endless_stall_is_infinite_in_the_table_and_named_in_the_picture() -> None:
+    """An endless stall wins the maximum of its column. Without a worker, the end-to-end time is unknown."""
     table = sweep(
         lambda down: Experiment(1, release="refjs", duration=9).publish(1).pause(at=1, lasting=down),
         down=np.array([1, 100]),
         jobs=1,
     )
-    assert table.stall_seconds[1] is pd.NA
+    assert table.stall_seconds.max() == np.inf
+    assert table.end_to_end_p50_seconds[1] is pd.NA
     assert table.stall_seconds[0] == pytest.approx(1, abs=0.1)
     (axes,) = compare(table, "stall_seconds").axes
-    assert [text.get_text() for text in axes.texts][1] == "unknown"
+    assert [text.get_text() for text in axes.texts][1] == "endless"
     with pytest.raises(ValueError, match="choose from down, seed"):
         compare(table, "stall")
 
@@ -78,7 +79,11 @@ MISTAKES: list[tuple[Callable[[], object], str]] = [
     (lambda: Experiment().site("a").site("a"), "already a site"),
     (lambda: Experiment().site("a").link("a", "b", "1ms").plan(), "unknown site 'b'"),
     (lambda: Experiment().publish(0), "positive number"),
-    (lambda: Experiment().publish(5_000), "add publishers"),
+    (lambda: Experiment().publish(5e6), "up to 1,000,000"),
+    (lambda: Experiment().publish(1, retry="go"), "or one of nats.go"),
+    (lambda: Experiment().publish(1, arrivals="random"), '"steady" or "poisson"'),
+    (lambda: Experiment().fill(50 * 10**9), "at most 2 GiB"),
+    (lambda: Experiment(1).rolling_update(at=1, grace="soon"), "is not a duration"),
     (lambda: Experiment().publish(1, site="moon"), "there is no site 'moon'"),
     (lambda: Experiment().publish(1, stream="X"), "there is no stream 'X'"),
     (lambda: Experiment().publish(1).stream(), "already a stream"),

@@ -82,7 +82,7 @@ def test_every_fault_round_trips_and_has_a_unique_description() -> None:
     plan = Plan(10, 20, tuple(kind(1, 2, **needed.get(kind, {})) for kind in kinds))
 
     assert parse_plan(plan.dump()) == plan
-    assert len({faults.describe(fault) for fault in plan.faults}) == len(kinds) == 35
+    assert len({faults.describe(fault) for fault in plan.faults}) == len(kinds) == 36
 
 
 @pytest.mark.parametrize(
