@@ -27,7 +27,7 @@ class ExperimentEnvironment(simpy.Environment):
         """The seconds since the start of the experiment."""
         return (self._world.now - self._origin) / SECOND
 
-    def timeout(self, delay: Duration = 0, value: Any = None) -> simpy.Timeout:  # type: ignore[override]  # noqa: ANN401
+    def timeout(self, delay: Duration = 0, value: Any = None) -> simpy.Timeout:  # noqa: ANN401
         """Return an event that occurs after a duration, such as ``0.5`` or ``"500ms"``."""
         seconds = delay if isinstance(delay, int | float) else nanoseconds(delay, unit=SECOND) / SECOND
         return simpy.Timeout(self, seconds, value)
