@@ -12,9 +12,9 @@ from refjs.support.terminal import escape_control_chars
 from refjs.support.wording import join_with_and
 from sim.commands.plan_commands import plan_with_result
 from sim.deployments.real.fleet import END_OF_RUN
-from sim.pictures.story import describe_real_run_steps
 from sim.plans.conditions import list_fault_kinds_and_features
 from sim.plans.plan import KnownFailure
+from sim.report.story import describe_real_run_steps
 from sim.scenarios.harms import Harm, find_harms
 from sim.scenarios.scenario import Run
 from sim.world.setup import Setup

@@ -29,9 +29,9 @@ from sim.commands.server_options import read_server_choice
 from sim.commands.verdict_table import format_result_json, print_server, print_total_loss, print_verdict
 from sim.histories.history import History, parse_history
 from sim.histories.records import Began, Record
-from sim.pictures import story
 from sim.plans.plan import BadPlanError, Plan, RecordedResult, in_words, parse_plan_file, plan_of
 from sim.plans.server_choice import describe_server
+from sim.report import story
 from sim.scenarios.custom import file_part_of_name
 from sim.scenarios.real_servers import build_planned_servers
 from sim.scenarios.registry import SCENARIOS, scenario_named

@@ -19,11 +19,10 @@ from sim.commands.verdict_table import format_result_json, print_server, print_t
 from sim.faults import describe
 from sim.histories.history import BadHistoryError, History, load
 from sim.histories.records import Ended, Invoked
-from sim.pictures import story
 from sim.plans.actions import Play
 from sim.plans.plan import BadPlanError, Plan, load_plan
 from sim.plans.trace_files import BadTraceError, read_trace
-from sim.report import page
+from sim.report import page, story
 from sim.scenarios.fuzz import single_trace_plan
 from sim.scenarios.harms import find_harms
 from sim.scenarios.ignored_settings import print_ignored_settings

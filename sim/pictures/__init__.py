@@ -1,4 +1,4 @@
-"""Presentations of a run: ``timeline`` draws it, ``story`` describes it in text, and ``figures`` has notebook plots.
+"""Pictures of a run: ``timeline`` draws it, and ``figures`` has notebook plots.
 
 ``sequence`` draws a few messages as a sequence diagram, ``sweeps`` compares the runs of a sweep, and ``inline`` shows
 the HTML report in a notebook.

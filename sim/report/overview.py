@@ -16,10 +16,10 @@ from sim.checkers.missing_messages import is_content_known
 from sim.checkers.verdict import CheckResult, Kind, Verdict, time_of_violation
 from sim.histories.history import History
 from sim.histories.records import Began, Mark
-from sim.pictures.story import describe_fault_period
 from sim.plans.actions import Program
 from sim.plans.plan import Plan
 from sim.plans.server_choice import ServerChoice
+from sim.report.story import describe_fault_period
 from sim.scenarios.harms import find_harms
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import generate_plan

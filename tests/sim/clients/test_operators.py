@@ -25,10 +25,10 @@ from sim.faults import (
 )
 from sim.histories.records import Action as Asked
 from sim.histories.records import Mark, Marked, Outcome, Placed
-from sim.pictures.story import describe_run
 from sim.plans.actions import Action, AddConsumer, AddStream, Publish, Pull, Purge, RemovePeer, Update
 from sim.plans.plan import BadPlanError, Plan
 from sim.report.content import build_report_data
+from sim.report.story import describe_run
 from sim.scenarios.plan_generator import BEGIN_MS, generate_complete_plan
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import Run, run

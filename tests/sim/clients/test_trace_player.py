@@ -10,9 +10,9 @@ from refjs.conform.traces.trace import Request, Trace, decode
 from refjs.core.types.rng import Rng
 from sim import SCENARIOS, Plan, run
 from sim.histories.records import Mark, Marked, VectorPlayed
-from sim.pictures.story import describe_trace_steps
 from sim.plans.actions import Ending, Play
 from sim.plans.plan import BadPlanError, parse_plan
+from sim.report.story import describe_trace_steps
 from sim.scenarios.scenario import Run
 from sim.search.shrinking import shrink
 from sim.traces.adaptation import list_recorded_traces, messages_received_by, safe_restart_points, traces_matching

@@ -16,11 +16,11 @@ from sim.commands.verdict_table import print_total_loss, print_verdict
 from sim.faults import Kill, PowerFailure
 from sim.histories.history import History
 from sim.histories.records import Action, Completed, Copies, Invoked, Observed, Outcome, Record, StreamTerms
-from sim.pictures.story import describe_run
 from sim.pictures.timeline import draw
 from sim.plans.actions import AddStream, Publish
 from sim.plans.plan import Plan
 from sim.report.content import build_report_data
+from sim.report.story import describe_run
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import run
 from sim.world.setup import Setup

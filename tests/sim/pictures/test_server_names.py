@@ -11,9 +11,10 @@ from refjs.cli.main import main
 from sim.deployments.profiles import SAFE, build_profile
 from sim.deployments.raft_group import RaftGroup
 from sim.histories.history import load
-from sim.pictures import story, timeline
+from sim.pictures import timeline
 from sim.plans.plan import Plan
 from sim.plans.server_choice import describe_server
+from sim.report import story
 from sim.report.content import build_report_data
 from sim.scenarios.findings import FINDINGS
 from sim.scenarios.gallery import play

@@ -20,8 +20,8 @@ from sim.histories.records import (
     Requested,
     StreamTerms,
 )
-from sim.pictures.story import INCIDENTS_MAX, describe_run
 from sim.report.content import build_report_data
+from sim.report.story import INCIDENTS_MAX, describe_run
 from sim.world.setup import Setup
 from tests.sim.histories import CONSUMER, SECOND, acked, got, history, holds, led, quiet, unknown
 from tools.tidy import ROOT
