@@ -76,9 +76,11 @@ class RealCluster:
         host.files.on_change = lambda each: changes.setdefault((self.history.now, host.name), []).append(each)
 
     def _record_exit(self, host: Machine, report: str) -> None:
-        """Record that a server has ended by itself. It may do so if it finds its files corrupted."""
+        """Record that a server has ended by itself. It may do so if its files are corrupted or its disk is full."""
         if host.files.is_damaged:
             self._notes.append(f"after its files were corrupted, {report}")
+        elif host.disk.full and "no space left on device" in report:
+            self._notes.append(f"while its disk was full, {report}")
         elif not host.is_retiring:
             self.history.add(Failed(self.history.now, "server", (report,)))
         self.history.mark(Mark.KILLED, host.name, detail="exited")

@@ -162,6 +162,13 @@ def test_stream_that_needs_a_server_with_damaged_metadata_gets_only_a_note() -> 
     assert any("no suitable peers" in each for each in played.notes)
 
 
+def test_server_that_cannot_start_on_a_full_disk_gets_only_a_note() -> None:
+    """It starts again when the faults are healed."""
+    played = play(f.DiskFull(6_000, 4_000, "n2"), f.Kill(7_000, 500, "n2"))
+    assert (list_violations(played), count_stored(played)) == ({}, INTACT)
+    assert played.notes[0].startswith("while its disk was full, n2 exited with code 1")
+
+
 def test_standalone_server_keeps_its_messages_across_a_kill() -> None:
     """One server has no cluster block."""
     played = play(f.Kill(6_000, 1_000), clients=(AddStream(0, replicas=1), Publish(0, "p1", MESSAGES, 400)), servers=1)
