@@ -23,7 +23,7 @@ from matplotlib.figure import Figure
 from matplotlib.ticker import AutoLocator, FuncFormatter, MaxNLocator, NullFormatter
 
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
-from sim.analysis.backlogs import count_unacknowledged, count_undelivered
+from sim.analysis.backlogs import Series, count_unacknowledged, count_undelivered
 from sim.analysis.fault_intervals import fault_intervals, merge_fault_intervals
 from sim.analysis.flows import Flows
 from sim.analysis.lanes import Lane, Role, Span, groups, lanes
@@ -64,6 +64,8 @@ _CONSUMER_COLORS: Final = ("#3a9d5d", "#7a8b1e", "#5b4a9e", "#b5651d", "#1f6f78"
 _LAME_DUCK: Final = "#e0b100"
 _RANGE_MIN: Final = 12
 """The least range of an axis. A latency axis then has a label, and one waiting message does not fill a panel."""
+_DIPS_MAX: Final = 200
+"""How many dips of a backlog the width of the figure can show."""
 _LANE: Final = 0.62
 _TITLE_LENGTH: Final = 115
 
@@ -210,14 +212,24 @@ def _draw_backlogs(axes: Axes, evidence: Evidence) -> None:
     for consumer, color in zip(evidence.consumers, cycle(_CONSUMER_COLORS), strict=False):
         series.append((f"waiting for {literal(consumer)}", count_undelivered(flows, consumer), color))
     for label, points, color in series:
-        counts = [0, *(count for _, count in points)]
-        times = [0.0, *(at / SECOND for at, _ in points), evidence.ended_at / SECOND]
+        envelope = _bridge_dips(points, max(SECOND, evidence.ended_at // _DIPS_MAX))
+        counts = [0, *(count for _, count in envelope)]
+        times = [0.0, *(at / SECOND for at, _ in envelope), evidence.ended_at / SECOND]
         name = f"{label} (at most {max(counts):,})"
         axes.plot(times, [*counts, counts[-1]], drawstyle="steps-post", color=color, linewidth=1.2, label=name)
     axes.set_ylim(0, max(_RANGE_MIN, axes.get_ylim()[1]))
     axes.yaxis.set_major_locator(MaxNLocator(4, integer=True))
     axes.set_title("backlog", loc="left", fontsize=10, color=INK)
     legend(axes, "upper right")
+
+
+def _bridge_dips(points: Series, shortest: Nanos) -> Series:
+    """Leave out each brief dip by one message. Otherwise, the messages in flight turn the line into a solid band."""
+    inner = zip(points, points[1:], points[2:], strict=False)
+    dips = {
+        at for (_, before), (at, count), (end, after) in inner if before == count + 1 <= after and end - at < shortest
+    }
+    return [each for each in points if each[0] not in dips]
 
 
 def _draw_phases(axes: Axes, evidence: Evidence) -> None:

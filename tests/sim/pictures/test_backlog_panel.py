@@ -1,0 +1,13 @@
+"""The backlog panel of the timeline is readable."""
+
+from itertools import pairwise
+
+from sim import Experiment
+
+
+def test_backlog_of_a_healthy_run_is_a_level_line() -> None:
+    """Each message waits for a few milliseconds, which must not fill the panel with vertical strokes."""
+    (line,) = Experiment(1, release="refjs", duration=10, settle=2).publish(2).run().draw().axes[-1].lines
+    counts = list(line.get_ydata())  # type: ignore[arg-type]
+    assert max(counts) == 1
+    assert sum(one != other for one, other in pairwise(counts)) <= 2
