@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, Final
 
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
+from matplotlib.ticker import MaxNLocator
 
-from sim.pictures.figures import COLORS, FAULT, INK, literal, panels
+from sim.pictures.figures import COLORS, FAULT, INK, QUIET, literal, panels
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -30,7 +31,10 @@ def compare(table: pd.DataFrame, *columns: str, by: Sequence[str] = ()) -> Figur
     if not columns or not {*columns, *by} <= set(names):
         raise ValueError(f"name one or more columns to compare; choose from {', '.join(names)}")
     groups = dict(list(table.groupby(by, sort=False, dropna=False)))
-    figure, found = panels(*map(_format_title, columns), y=", ".join(by), height=0.9 + _ROW_INCHES * len(groups))
+    figure, found = panels(*map(_format_title, columns), height=0.9 + _ROW_INCHES * len(groups))
+    # The names head the column of their values. A vertical label would be longer than a few bars are high.
+    found[0].set_ylabel(", ".join(by), rotation=0, ha="right", va="bottom", fontsize=9, color=QUIET, style="italic")
+    found[0].yaxis.set_label_coords(-0.03, 1.01)
     for axes, column, color in zip(found, columns, COLORS * len(columns), strict=False):
         _draw_bars(axes, [rows[column] for rows in groups.values()], color)
         labels = [literal(", ".join(map(str, key))) for key in groups]
@@ -62,3 +66,4 @@ def _draw_bars(axes: Axes, groups: Sequence[pd.Series[float]], color: str) -> No
         if len(values) > 1:
             axes.scatter(known, [row] * len(known), s=7, color=INK, zorder=3, clip_on=False)
     axes.set_xlim(0, 1.3 * top)
+    axes.xaxis.set_major_locator(MaxNLocator(5, integer=top >= 1, steps=[1, 2, 5, 10]))
