@@ -79,12 +79,20 @@ def test_every_notebook_has_other_parameters() -> None:
     assert [path.name[:2] for path in PATHS] == list(OTHER)
 
 
-@pytest.mark.parametrize("number", ["09", "10", "12"])
+@pytest.mark.parametrize("number", ["07", "09", "10", "12", "13", "15"])
 def test_design_question_takes_at_most_25_lines(number: str) -> None:
     """The parameters, the experiment, the picture and the conclusion of a design question fit on one screen."""
     (path,) = SOURCES.glob(f"{number}_*.ipynb")
     code = [cell.source for cell in nbformat.read(path, as_version=4).cells if cell.cell_type == "code"]
     assert len([line for line in "\n".join(code).splitlines() if line.strip()]) <= 25
+
+
+@pytest.mark.parametrize("path", PATHS, ids=lambda path: path.stem)
+def test_only_two_notebooks_need_go_by_default(path: Path) -> None:
+    """Every notebook chooses its servers with ``RELEASES``."""
+    parameters = next(cell.source for cell in nbformat.read(path, as_version=4).cells if cell.cell_type == "code")
+    assert parameters.startswith("RELEASES = (")
+    assert parameters.startswith('RELEASES = ("refjs",)') == (path.name[:2] not in {"12", "15"})
 
 
 @pytest.mark.slow

@@ -30,12 +30,13 @@ CELL_SECONDS: Final = 300
 BYTES_MAX: Final = 200_000
 README_FIGURE: Final = ("01_leader_crash.ipynb", SOURCES / "leader_crash.png")
 """The notebook whose first figure the README shows, and the file of that figure."""
+_BOTH: Final = ("refjs", "2.15")
 OTHER: Final[dict[str, tuple[dict[str, object], str]]] = {
-    "01": ({"SEED": 7, "SERVERS": 5, "RELEASE": "refjs", "DOWN_S": 3}, "times, for 0.0"),
+    "01": ({"SEED": 7, "SERVERS": 5, "RELEASES": _BOTH, "DOWN_S": 3}, "| nats-server 2.15"),
     "02": ({"PARTITION_S": 2, "CLIENTS_TOO": True, "SEEDS": (4, 5)}, "caused no split brain"),
     "03": (
-        {"RELEASE": "refjs", "SYNC_INTERVALS": ("10s",), "FAILS_AT_S": 8, "RATE": 2},
-        "These settings lose nothing: R3 with 10s.**\n* **If all",
+        {"RELEASES": _BOTH, "SYNC_INTERVALS": ("1m",), "FAILS_AT_S": 8, "RATE": 2},
+        "loses up to 16 acknowledged messages.** These settings lose nothing: none.",
     ),
     "04": (
         {"MESSAGES": 12, "HANDLER_S": 8, "WORKERS": 3, "BATCH": 1, "ACK_WAIT_S": 5},
@@ -46,17 +47,15 @@ OTHER: Final[dict[str, tuple[dict[str, object], str]]] = {
         {"JOBS": 150, "POISON": (3,), "CRASH_CHANCE": 0.9, "ACK_WAIT_S": 10, "BACKOFF_S": (2, 4, 8), "MAX_DELIVER": 2},
         "gave up on these good jobs",
     ),
-    "07": (
-        {"OUTAGES_S": (12,), "SCALE_AT_S": 10, "SNAPSHOT_ENTRIES": 5000, "RATE": 4, "SEED": 3},
-        "12 s | log entries |",
-    ),
+    "07": ({"SIZES_GB": (0.5,), "DISK_MB_PER_S": 25, "REPLACED_AFTER_S": 30}, "0.5 GB is safe again after 5"),
     "08": ({"CLIENTS": 2, "INCREMENTS": 5, "THINK_MS": 1, "PAUSE_MS": 5000, "SEED": 2}, "No two increments overlapped"),
     "09": ({"MEDIAN_S": 1, "P99_S": 2, "ACK_WAITS_S": (1, 8)}, "`ack_wait` must be 8 s"),
     "10": ({"OFFLINE_H": 0.1}, "every sale with: no limit; max_age 20m; work queue; work queue of 100"),
     "11": ({"RATE": 5, "PUBLISH_FOR_S": 20, "HANDLER_S": 0.1, "MAX_MSGS": 50}, "The worker missed nothing"),
-    "12": ({"RELEASE": "refjs", "WAN_LATENCY": "5ms", "OUTAGE_S": 25, "SEEDS": 1}, "for the whole outage: west."),
+    "12": ({"DESIGNS": ("east+west",)}, "The east cannot create a stream."),
+    "13": ({"RELEASES": _BOTH, "START_UPS_S": (8,)}, "starts in 8 s, the update must wait"),
     "14": ({"FILE": "../examples/applications/not_idempotent.py", "SEEDS": 30}, "was charged 2 times"),
-    "15": ({"FINDING": "bit_flips", "SEEDS": 6}, "`bit_flips`, refjs: 0 of 6 runs lost"),
+    "15": ({"RELEASES": ("2.15",), "SYNC_INTERVAL": "always"}, "| survives | survives |"),
 }
 """For each notebook's number, other parameters and a part of the conclusion that they must lead to."""
 

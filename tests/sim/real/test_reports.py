@@ -91,7 +91,7 @@ def test_loss_is_known_only_on_nats_server_and_with_the_stored_symptom(
     lossy_run: RealRun, capsys: pytest.CaptureFixture[str], example: str, known: str | None, *, is_nats_server: bool
 ) -> None:
     """The failures ``late_purge`` and ``undone_purge`` each share only one of the run's two kinds of harm."""
-    history = load(ROOT / "notebooks/real_runs/replayed_delete.jsonl")
+    history = load(Path(__file__).with_name("replayed_delete.jsonl"))
     plan = load_plan(ROOT / f"examples/real_clusters/findings/{example}.yaml")
     run = replace(lossy_run.run, plan=plan, history=history, result=check_run(history))
 
