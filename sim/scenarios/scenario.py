@@ -184,8 +184,9 @@ def run(scenario: Scenario, seed: int, plan: Plan | None = None, *, capture: boo
         check_playable(scenario.name, plan, has_programs=scenario.guest is not None)
         notes += [f"not played as written: {each}" for each in not_played]
         build_programs(plan)  # before the clock starts
-    elif setup.checkout or setup.config or setup.supercluster:
-        raise BadPlanError("the settings checkout, config and supercluster apply only to real servers; add --real")
+    elif setup.checkout or setup.config or setup.supercluster or setup.written_back_ms:
+        names = "checkout, config, supercluster and written_back_ms"
+        raise BadPlanError(f"the settings {names} apply only to real servers; add --real")
     started = measure_cpu_seconds()
     world = World(seed)
     history = History(world, capture=Capture(world) if capture else None)

@@ -98,6 +98,8 @@ CHANGES: Final[dict[str, object]] = {
     "sync_interval": "always",
     "exact_clocks": True,
     "small_sizes": ALL_SIZES,
+    "start_up_ms": 500,
+    "disk_bytes_per_second": 100_000,
 }
 APPLICATION_ONLY: Final[dict[str, object]] = {
     "without": (Guarantee.FAST_FAILOVER,),
@@ -114,7 +116,12 @@ def test_application_setting_is_rejected_in_another_scenario(field: str) -> None
         run(SCENARIOS["leader_crash"], 1, Plan(1, 2, setup=Setup(**{field: APPLICATION_ONLY[field]})))
 
 
-REAL_ONLY: Final[dict[str, object]] = {"checkout": "nats-server", "config": {"max_payload": 1}, "supercluster": True}
+REAL_ONLY: Final[dict[str, object]] = {
+    "checkout": "nats-server",
+    "config": {"max_payload": 1},
+    "supercluster": True,
+    "written_back_ms": 1,
+}
 
 
 @pytest.mark.parametrize("field", REAL_ONLY)
@@ -135,9 +142,10 @@ def test_every_setup_field_is_covered() -> None:
     """A new field must be added to ``CHANGES``, ``APPLICATION_ONLY`` or ``REAL_ONLY``.
 
     The fields about sites depend on each other, and ``test_sites.py`` shows the effect of each. ``profile`` only sets
-    ``release``, and ``nats_server`` has the tests of ``real``.
+    ``release``, and ``nats_server`` has the tests of ``real``. ``limited_from_ms`` needs a limit, as in
+    ``experiments/test_operations.py``.
     """
-    elsewhere = {"servers", "profile", "sites", "links", "leaf_nodes", "real"}
+    elsewhere = {"servers", "profile", "sites", "links", "leaf_nodes", "real", "limited_from_ms"}
     assert {*elsewhere, *CHANGES, *APPLICATION_ONLY, *REAL_ONLY} == set(Setup.__struct_fields__)
 
 
