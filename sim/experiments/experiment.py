@@ -64,7 +64,7 @@ _REPLICAS: Final = 3
 _READY_MS: Final = 15_000
 _JOIN_MS: Final = 3_000
 """The time for a new server to join. A stream's replica moves to it only if it is there when the old one is removed."""
-_FILLED_MAX: Final = 2 << 30
+_FILLED_MAX: Final = 1 << 30
 _MAX_PAYLOAD: Final = 1 << 20
 _HEADER_BYTES: Final = 64
 _CAREFUL: Final = Retry()
@@ -179,7 +179,7 @@ class Experiment:
         target = self._find_stream(stream)
         self._check_message_size("message_size", message_size, 1)
         if size + sum(each.count * each.size for each in self._fills.values()) > _FILLED_MAX:
-            raise ValueError("the streams can start with at most 2 GiB; scale the links and disks down instead")
+            raise ValueError("the streams can start with at most 1 GiB; scale the links and disks down instead")
         if target.stream in self._fills:
             raise ValueError(f"the stream {target.stream} is filled already; fill each stream once")
         each = min(size, message_size)

@@ -82,7 +82,7 @@ MISTAKES: list[tuple[Callable[[], object], str]] = [
     (lambda: Experiment().publish(5e6), "up to 1,000,000"),
     (lambda: Experiment().publish(1, retry="go"), "or one of nats.go"),
     (lambda: Experiment().publish(1, arrivals="random"), '"steady" or "poisson"'),
-    (lambda: Experiment().fill(50 * 10**9), "at most 2 GiB"),
+    (lambda: Experiment().fill(50 * 10**9), "at most 1 GiB"),
     (lambda: Experiment(1).rolling_update(at=1, grace="soon"), "is not a duration"),
     (lambda: Experiment().publish(1, site="moon"), "there is no site 'moon'"),
     (lambda: Experiment().publish(1, stream="X"), "there is no stream 'X'"),
