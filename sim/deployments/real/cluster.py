@@ -217,6 +217,8 @@ class RealCluster:
         host, gone = self._fleet.add_stopped_server(), self._fleet.gone
         if instead_of and instead_of not in gone:
             self._evacuating.add((instead_of, self._fleet.all[instead_of].generation))
+        elif instead_of:
+            self._fleet.reuse_address(instead_of)
         shared = [backends for backends in self._backends.values() if instead_of in backends]
         of_hub = [self._backends[each] for each in self._fleet.setup.server_names]
         backends = shared[0] if shared else min(of_hub, key=len)

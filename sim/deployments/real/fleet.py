@@ -89,6 +89,9 @@ class Fleet[M: Machine](ABC):
         """The remaining servers that are not leaf nodes."""
         return [host for host in self.remaining_hosts if host.name not in self.setup.leaf_node_names]
 
+    def reuse_address(self, server: str) -> None:
+        """Let a new machine reset the connections that a failed one has left open. A killed process leaves none."""
+
     def add_stopped_server(self) -> M:
         """Add a stopped server with the next free name."""
         name = server_name(len(self.all.keys() - self.setup.leaf_node_names) + 1)

@@ -105,6 +105,9 @@ class SimulatedFleet(Fleet[ServerHost]):
     def reinstall(self, server: str, release: str) -> None:
         self.all[server].program = self._programs[release]
 
+    def reuse_address(self, server: str) -> None:
+        self.all[server].sockets.has_power = True
+
     def supervise(self, on_exit: Callable[[ServerHost, str], None]) -> None:
         self._on_exit = on_exit
 

@@ -15,7 +15,7 @@ from refjs.support.release_names import NEWEST
 from sim import faults as f
 from sim.checkers.verdict import Kind
 from sim.histories.records import Completed, Failed, Invoked, Mark, Marked
-from sim.plans.actions import AddConsumer, AddStream, Delete, Publish
+from sim.plans.actions import AddConsumer, AddStream, Burst, Delete, Publish
 from sim.plans.plan import Plan
 from sim.plans.server_choice import ServerChoice
 from sim.scenarios.registry import SCENARIOS
@@ -167,6 +167,12 @@ def test_server_that_cannot_start_on_a_full_disk_gets_only_a_note() -> None:
     played = play(f.DiskFull(6_000, 4_000, "n2"), f.Kill(7_000, 500, "n2"))
     assert (list_violations(played), count_stored(played)) == ({}, INTACT)
     assert played.notes[0].startswith("while its disk was full, n2 exited with code 1")
+
+
+def test_replacement_resets_the_connections_of_the_failed_server() -> None:
+    """A client without a timeout for its server would otherwise wait for ever, as if the cluster did not answer."""
+    bursts = (Burst(2_000, f"b{number}", 40, 1_500, 1) for number in range(3))
+    assert list_violations(play(f.Replace(8_000, 200, "n2"), clients=(AddStream(0), *bursts))) == {}
 
 
 def test_standalone_server_keeps_its_messages_across_a_kill() -> None:
