@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Final, final
 
@@ -64,7 +65,7 @@ class ServerHost:
         self._cut: Action = lambda: None
         self._deadline = NEVER
         """The server's next timer, on its own clock."""
-        self._is_step_due = False
+        self._is_step_due = self._has_run = False
         self._timer_at = NEVER
         self._log_start = self._stacks_size = 0
         folder.mkdir()
@@ -87,7 +88,7 @@ class ServerHost:
             self._process.kill()
             self._process, self.life, self.is_retiring = None, ProcessState.DOWN, False
             self._input, self._known_disk, self._deadline = [], None, NEVER
-            self._stacks_size = 0
+            self._stacks_size, self._has_run = 0, False
             self.generation += 1
             self.sockets.drop_all(has_power=self.sockets.has_power)
 
@@ -124,17 +125,17 @@ class ServerHost:
     def enter_lame_duck_mode(self) -> None:
         """Do what SIGUSR2 does."""
         self.is_retiring = self._process is not None
-        self._post(encode_record(Kind.LAME_DUCK))
+        self._signal(Kind.LAME_DUCK)
 
     def reload(self) -> None:
         """Write the current configuration, and do what SIGHUP does."""
         self._write_config()
-        self._post(encode_record(Kind.RELOAD))
+        self._signal(Kind.RELOAD)
 
     def prepare_shutdown(self) -> None:
         """Do what SIGINT does, and let the process run ahead of the simulation until it exits."""
         now, generation = self._read_clock(), self.generation
-        if self.life is ProcessState.RUNNING:
+        if self.life is ProcessState.RUNNING and self._has_run:
             self._input.append(encode_record(Kind.SHUT_DOWN))
             end = now + _SHUTDOWN_NS
             while now < end and self._run_step(now) and generation == self.generation:
@@ -160,6 +161,15 @@ class ServerHost:
             self._input.append(record)
             self._schedule_step()
 
+    def _signal(self, kind: Kind, generation: int | None = None) -> None:
+        """Send a signal. Before its first step, the process has no server that could handle it."""
+        if self._process is None or generation not in (None, self.generation):
+            return
+        if self._has_run:
+            self._post(encode_record(kind))
+        else:
+            self._world.after(_START_SPREAD_NS, partial(self._signal, kind, self.generation))
+
     def _schedule_step(self) -> None:
         if not self._is_step_due:
             self._is_step_due = True
@@ -181,7 +191,7 @@ class ServerHost:
         if (disk := (self.disk.sync_ns, self.disk.left, self.disk.full)) != self._known_disk:
             self._input.append(encode_record(Kind.DISK, *disk))
             self._known_disk = disk
-        records, self._input = self._input, []
+        records, self._input, self._has_run = self._input, [], True
         output, deadline = self._process.step(records, now, self._wall_offset)
         self._deadline = NEVER if deadline is None else min(deadline, NEVER)
         for record in output:

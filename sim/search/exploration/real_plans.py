@@ -135,9 +135,13 @@ def _can_be_judged(fault: f.Fault) -> bool:
 
 
 def _is_survivable_on_any_server(plan: Plan) -> bool:
-    """Count each removed peer as a lost disk, and each restart too if a stream is in memory."""
+    """Count each removed peer as a lost disk, and each restart too if a stream is in memory.
+
+    Damaged metadata counts as well, because nats-server then refuses to start.
+    """
     actions = plan.clients or ()
     losses = [each.server for each in actions if isinstance(each, a.RemovePeer)]
+    losses += [each.target for each in plan.faults if isinstance(each, f.BitFlips)]
     if any(isinstance(each, a.AddStream) and each.config.get("storage") == "memory" for each in actions):
         for fault in plan.faults:
             if isinstance(fault, RESTARTS):

@@ -175,6 +175,12 @@ def test_replacement_resets_the_connections_of_the_failed_server() -> None:
     assert list_violations(play(f.Replace(8_000, 200, "n2"), clients=(AddStream(0), *bursts))) == {}
 
 
+def test_signal_during_the_start_up_time_waits_for_the_server() -> None:
+    """The process has not created its server yet."""
+    played = play(f.Kill(6_000, 1_000, "n2"), f.LameDuck(7_001, 3_000, "n2"))
+    assert (list_violations(played), "Entering lame duck mode" in read_log(played, "n2")) == ({}, True)
+
+
 def test_standalone_server_keeps_its_messages_across_a_kill() -> None:
     """One server has no cluster block."""
     played = play(f.Kill(6_000, 1_000), clients=(AddStream(0, replicas=1), Publish(0, "p1", MESSAGES, 400)), servers=1)
