@@ -1,17 +1,25 @@
 """An exploration finds a bug of nats-server without a written plan, and the gallery shows the published ones."""
 
 import json
+import re
 from pathlib import Path
 
 import pytest
 
 from refjs.cli.main import main
+from refjs.support.release_names import NEWEST
 from sim.plans.plan import load_plan
+from sim.plans.server_choice import ServerChoice
 from sim.scenarios.findings import Finding
+from sim.scenarios.harms import find_harms
 from sim.scenarios.real_gallery import REAL_FINDINGS, show_on_real_releases
+from sim.scenarios.registry import SCENARIOS
+from sim.scenarios.scenario import run
 from sim.search.exploration import search
 
 pytestmark = pytest.mark.needs("go")
+PLANS = sorted((Path(__file__).parents[3] / "examples/real_clusters/findings").glob("*.yaml"))
+KNOWN_FAILURES = [path for path in PLANS if "known_failure:" in path.read_text()]
 
 
 def test_finding_is_a_smaller_plan_that_replays_with_its_logs(
@@ -37,3 +45,13 @@ def test_gallery_shows_a_published_bug_on_its_release_and_not_on_refjs(finding: 
     shown = show_on_real_releases(finding)
     assert shown.as_expected
     assert (shown.historic.server, shown.safe.server) == (f"nats-server {shown.finding.profile.release}", "refjs")
+
+
+@pytest.mark.parametrize("path", KNOWN_FAILURES, ids=lambda each: each.stem)
+def test_plan_of_a_listed_bug_shows_its_harm(path: Path) -> None:
+    """Some of these plans were found on real processes, so they also show that simulated time is faithful."""
+    plan = ServerChoice(NEWEST, real=True).apply(load_plan(path))
+    assert plan.known_failure is not None
+    known = re.sub(r"\d[\d,]* .*", "", plan.known_failure.harms[0])
+    runs = (run(SCENARIOS[plan.scenario], (plan.seed or 0) + number, plan) for number in range(10))
+    assert any(harm.sentence.startswith(known) for each in runs for harm in find_harms(each.history, each.result))
