@@ -9,7 +9,7 @@ from refjs.support.terminal import escape_control_chars, make_console
 from refjs.support.wording import format_count
 from sim.checkers.verdict import CheckResult
 from sim.commands.bug_report import REPORT, find_known_failure
-from sim.commands.verdict_table import print_verdict
+from sim.commands.verdict_table import print_figures, print_verdict
 from sim.faults import describe
 from sim.histories.records import Invoked
 from sim.real.runner import RealRun
@@ -34,6 +34,7 @@ def print_run_result(real: RealRun, *, verbose: bool) -> None:
     print_verdict(console, run.result if verbose else brief, verbose=verbose)
     if harms := find_harms(run.history, run.result):
         console.print(Text(harms[0].sentence, "bold"))
+    print_figures(console, run.scenario, run.history)
     faults = [fault for fault in run.plan.faults if fault.at_ms < run.plan.heal_ms]
     sizes = [
         f"{format_count(len(real.versions), 'real server')} ({run.server.removesuffix(', in real time')})",

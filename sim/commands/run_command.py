@@ -15,7 +15,7 @@ from sim.checkers.headline import choose_exit_code_of_run
 from sim.checkers.verdict import CheckResult
 from sim.commands.plan_commands import check_saved_history, plan_with_result
 from sim.commands.server_options import read_server_choice
-from sim.commands.verdict_table import format_result_json, print_server, print_total_loss, print_verdict
+from sim.commands.verdict_table import format_result_json, print_figures, print_server, print_total_loss, print_verdict
 from sim.faults import describe
 from sim.histories.history import BadHistoryError, History, load
 from sim.histories.records import Ended, Invoked
@@ -202,6 +202,7 @@ def _print_verdict_and_summary(scenario: Scenario, outcome: Run, *, verbose: boo
     console, plan = make_console(), outcome.plan
     print_verdict(console, outcome.result, verbose=verbose)
     print_total_loss(console, outcome.history, outcome.result)
+    print_figures(console, outcome.scenario, outcome.history)
     heading = Text.assemble((f"{outcome.scenario}, seed {outcome.seed}: ", "bold"), scenario.question)
     console.print(heading, soft_wrap=True)
     for fault in plan.faults:

@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterable
+from dataclasses import fields
 
 import msgspec
 from rich.console import Console
@@ -12,6 +13,7 @@ from refjs.search.verdict import Verdict as SearchVerdict
 from refjs.support.headline import COLORS, print_headline
 from refjs.support.terminal import escape_control_chars
 from refjs.support.wording import format_count
+from sim.analysis.figures import measure
 from sim.analysis.flows import Flows
 from sim.analysis.outcomes import classify_publishes, describe_total_loss
 from sim.checkers.evidence import collect
@@ -19,6 +21,7 @@ from sim.checkers.headline import choose_exit_code, describe_failure, describe_r
 from sim.checkers.scope import summarise_checks, unchecked_properties, unchecked_reason, was_property_checked
 from sim.checkers.verdict import SEVERITY, CheckResult, Kind, Verdict
 from sim.histories.history import History
+from sim.histories.unknown import UNKNOWN
 from sim.plans.server_choice import describe_server
 
 
@@ -61,6 +64,15 @@ def print_total_loss(console: Console, history: History, result: CheckResult) ->
     """Print how many messages a failed run has lost. Its violations count them only by client and by server."""
     if result.kind is not Kind.OK and (total := describe_total_loss(classify_publishes(Flows(collect(history))))):
         console.print(Text(total, "bold"), soft_wrap=True)
+
+
+def print_figures(console: Console, scenario: str, history: History) -> None:
+    """Print the figures of an experiment's plan. Its only property says nothing about stalls."""
+    if scenario == "whatif":
+        measured = measure(history)
+        values = ((each.name, getattr(measured, each.name)) for each in fields(measured))
+        figures = (f"{name} {value}" for name, value in values if value is not UNKNOWN)
+        console.print(Text(f"Figures: {', '.join(figures)}"), soft_wrap=True)
 
 
 def print_server(console: Console, history: History) -> None:

@@ -94,7 +94,8 @@ def max_added_servers(faults: Iterable[FaultBase]) -> int:
 
 def _add_server(context: FaultContext, instead_of: str) -> Host:
     host = context.cluster.add_server(instead_of)
-    host.step_ns, host.disk.bytes_per_second = context.step_ns, context.disk_bytes_per_second
+    host.step_ns = context.step_ns
+    context.limit_disk(host)
     context.history.mark(Mark.JOINED, host.name, detail=instead_of and f"in the place of {instead_of}")
     context.start(host)
     return host

@@ -313,6 +313,11 @@ class FaultContext:
             self.history.mark(Mark.STARTED, host.name)
             host.start()
 
+    def limit_disk(self, host: Host) -> None:
+        """Give a server's disk the speed of the run, if there is one. A process in real time has no such disk."""
+        if self.disk_bytes_per_second:
+            host.disk.bytes_per_second = self.disk_bytes_per_second
+
     def bring_back(self, hosts: Iterable[Host], fault: FaultBase) -> None:
         """Restart the given servers, except for servers that another fault is keeping down."""
         for host in self.release(Held.DOWN, hosts, fault):

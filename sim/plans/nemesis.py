@@ -63,7 +63,7 @@ class Nemesis:
     def _limit_bandwidth(self, setup: Setup) -> None:
         self._context.network.is_limited, self._context.disk_bytes_per_second = True, setup.disk_bytes_per_second
         for host in self._context.hosts:
-            host.disk.bytes_per_second = setup.disk_bytes_per_second
+            self._context.limit_disk(host)
 
     def _run_plan(self, plan: Plan) -> ProcessGenerator:
         faults = [self._world.process(self._inject_and_heal_fault(fault)) for fault in plan.faults]

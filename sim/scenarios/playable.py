@@ -88,7 +88,11 @@ def adapt_plan_to_real_time(plan: Plan, *, can_upgrade: bool) -> tuple[Plan, lis
         faults += substitutes
         if reason:
             omitted.append(NotPlayed(f.describe(fault), reason, instead))
-    return replace(plan, setup=replace(plan.setup or Setup(), real=False, step_us=0), faults=tuple(faults)), omitted
+    setup = plan.setup or Setup()
+    if setup.disk_bytes_per_second:
+        omitted.append(NotPlayed("the speed of the disks", _DISK))
+    setup = replace(setup, real=False, step_us=0, disk_bytes_per_second=0, written_back_ms=0)
+    return replace(plan, setup=setup, faults=tuple(faults)), omitted
 
 
 def _adapt_clients_and_setup(plan: Plan) -> tuple[Plan, list[NotPlayed]]:

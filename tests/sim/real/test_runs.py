@@ -19,7 +19,7 @@ from sim.clients.info_responses import Placement
 from sim.deployments.real.monitoring import Monitor, StreamDetail
 from sim.histories.history import History, load
 from sim.histories.records import Completed, Delivered, Invoked, Mark, Marked, Observed, Placed
-from sim.plans.actions import AddConsumer, AddStream, Publish, Work, default_workload
+from sim.plans.actions import AddConsumer, AddStream, Offer, Publish, Work, default_workload
 from sim.plans.plan import Plan
 from sim.real.fleet import Installation, ProcessFleet
 from sim.real.processes import Supervisor
@@ -178,3 +178,21 @@ def test_the_leader_of_a_stream_with_one_replica_is_the_server_that_has_it() -> 
             monitor.streams = {"n1": {}, "n2": {"ORDERS": StreamDetail("ORDERS", cluster=Placement(leader="n2"))}}
 
             assert monitor.current_leader("ORDERS") == "n2"
+
+
+@pytest.mark.long
+def test_plan_of_an_experiment_prints_its_figures_on_processes_too(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Its verdict alone would hide the stall."""
+    setup = Setup(servers=1, sync_interval="always", disk_bytes_per_second=10**8)
+    clients = AddStream(0, replicas=1), Offer(0, "p1", 10, 2_000, 1_000)
+    (tmp_path / "plan.yaml").write_text(
+        Plan(3_000, 9_000, (f.Pause(1_500, 1_000, "n1"),), clients, setup, "whatif").dump()
+    )
+    for options in ([], ["--start", REFJS]):
+        assert main(["sim", "run", "--plan", str(tmp_path / "plan.yaml"), *options]) == 0
+        printed = capsys.readouterr().out
+        assert "Figures: offered 10, acknowledged 10, refused 0" in printed
+        assert float(re.findall(r" stall_seconds ([\d.]+)", printed)[0]) > 0.5
+    assert "the speed of the disks" in printed
