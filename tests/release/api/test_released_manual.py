@@ -8,6 +8,9 @@ from typing import Final
 
 import pytest
 
+from refjs.support.cache_folder import find_cache_folder
+from refjs.support.release_names import NEWEST
+from sim.nats_server.builder import build_server
 from tests.release.api.documented_programs import EXAMPLES
 from tests.support.manual import API_PAGE, find_commands, find_python_blocks, is_accepted, read_programs
 from tests.support.released_refjs import PREVIOUS, check_out
@@ -25,9 +28,9 @@ def _released(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return check_out(PREVIOUS, tmp_path_factory.mktemp("released"), "README.md", "docs", "notebooks")
 
 
-def run_python(folder: Path, *words: str) -> str:
+def run_python(folder: Path, *words: str, **variables: str) -> str:
     """Run Python on this version of refjs, require that it succeeds, and return its output."""
-    environment = {"PYTHONPATH": str(ROOT), "MPLBACKEND": "agg", "HOME": str(folder)}
+    environment = {"PYTHONPATH": str(ROOT), "MPLBACKEND": "agg", "HOME": str(folder)} | variables
     done = subprocess.run(
         [sys.executable, *words], cwd=folder, env=environment, capture_output=True, text=True, check=False
     )
@@ -35,16 +38,17 @@ def run_python(folder: Path, *words: str) -> str:
     return done.stdout
 
 
-@pytest.mark.long
+@pytest.mark.needs("go")
 def test_released_api_examples_run_unchanged(released: Path, tmp_path: Path) -> None:
     """Each program on the page about the Python API runs without a warning, unless it needs nats-server or serves."""
     blocks = find_python_blocks((released / API_PAGE).read_text("utf-8"))
     programs = [each for each in blocks if "RealServer" not in each and "start_server" not in each]
     assert programs
     current = {each.code for each in EXAMPLES}  # test_examples.py runs these.
+    build_server(NEWEST)  # An experiment runs it, and cannot build it without PATH.
     for program in programs:
         if program not in current:
-            run_python(tmp_path, "-W", "error", "-c", program)
+            run_python(tmp_path, "-W", "error", "-c", program, XDG_CACHE_HOME=str(find_cache_folder().parent))
 
 
 @pytest.mark.long

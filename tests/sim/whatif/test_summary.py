@@ -125,9 +125,9 @@ def test_random_pause_in_deliveries_is_measured_as_the_consumer_stall() -> None:
 
 @pytest.mark.needs("go")
 def test_crash_with_max_ack_pending_of_one_stalls_only_the_consumer() -> None:
-    """The crashed worker's message blocks the consumer until ``ack_wait`` expires."""
+    """The crashed worker's message blocks the consumer until ``ack_wait`` expires. It has one in half the runs."""
     settings = Settings(servers=1, num_replicas=1, consumers=(Consumer(max_ack_pending=1),))
-    study = Study([FAILURES["worker_crash"]], Load(work_ms=400), Server(NEWEST), range(2))
+    study = Study([FAILURES["worker_crash"]], Load(work_ms=400), Server(NEWEST), range(4))
 
     (answer,) = study.run_trials_and_build_report(settings, Provenance())[0].failures
 
