@@ -91,7 +91,7 @@ def measure_flows(flows: Flows, clients: Sequence[Action]) -> Figures:
         stored_twice=_count_additional_copies(flows) if is_content_known(evidence) else UNKNOWN,
         stall_seconds=round(measure_publish_stall(evidence) / SECOND, 2),
         consumer_stall_seconds=_convert(measure_consumer_stall(flows, clients), SECOND),
-        recovery_seconds=_convert(measure_recovery(flows, clients), SECOND),
+        recovery_seconds=_convert(measure_recovery(flows, clients, shortages), SECOND),
         reduced_redundancy_seconds=round(
             sum(inf if end >= evidence.ended_at else end - begin for begin, end in shortages) / SECOND, 2
         ),

@@ -9,7 +9,7 @@ from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from sim.analysis.fault_intervals import fault_intervals
 from sim.analysis.flows import Flows
 from sim.analysis.losses import find_shortfall_of_consumer, find_shortfall_of_copy
-from sim.analysis.redundancy import list_reduced_redundancy
+from sim.analysis.redundancy import Interval
 from sim.checkers.evidence import Evidence, Publish
 from sim.histories.records import Delivered, Sized
 from sim.histories.unknown import UNKNOWN, Unknown
@@ -110,11 +110,11 @@ def _measure_stall_of_consumer(flows: Flows, consumer: str, workers: _Workers) -
     return inf if idle > _IN_FLIGHT_NS else longest
 
 
-def measure_recovery(flows: Flows, clients: Sequence[Action]) -> float | Unknown:
+def measure_recovery(flows: Flows, clients: Sequence[Action], shortages: Sequence[Interval]) -> float | Unknown:
     """Return the time from the end of the last fault until the clients, the replicas and the copies had caught up.
 
     By then, each waiting publisher has an acknowledgement. Each consumer and each copy has the messages that were
-    acknowledged before the fault ended, unless they are gone.
+    acknowledged before the fault ended, unless they are gone. ``shortages`` are the times of reduced redundancy.
     """
     ends = [each.end for each in fault_intervals(flows.evidence)]
     ends += [(each.at_ms + each.lasting_ms) * MILLISECOND for each in clients if isinstance(each, Crash)]
@@ -126,8 +126,7 @@ def measure_recovery(flows: Flows, clients: Sequence[Action]) -> float | Unknown
     times: list[float | Unknown] = [end for begin, end in _list_publisher_waits(flows.evidence) if begin <= healed]
     times += [_find_catch_up_of_consumer(flows, name, healed) for name in flows.deliveries]
     times += [_find_catch_up_of_copy(flows, name, healed) for name in {each.copy for each in flows.origins}]
-    shortages = (end for begin, end in list_reduced_redundancy(flows.evidence) if begin <= healed)
-    times += [inf if end >= flows.evidence.ended_at else end for end in shortages]
+    times += [inf if end >= flows.evidence.ended_at else end for begin, end in shortages if begin <= healed]
     return max([healed, *times]) - healed
 
 

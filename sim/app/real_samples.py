@@ -1,4 +1,4 @@
-"""Reads what the search of an application needs to know about real servers from their monitoring samples."""
+"""Finds an application's streams and consumers in the monitoring samples of real servers."""
 
 from typing import Final
 
@@ -25,7 +25,7 @@ def list_unserved_consumers(cluster: RealCluster) -> set[tuple[str, str]]:
 
 def follow_streams(world: World, cluster: RealCluster, usage: StreamUsage) -> None:
     """Add the sampled streams to ``usage`` from now on, because the application may delete them before it ends."""
-    _add_sampled_streams(cluster, usage)
+    add_sampled_streams(cluster, usage)
     if not cluster.monitor.is_stopped:
         world.after(SECOND, lambda: follow_streams(world, cluster, usage))
 
@@ -34,10 +34,11 @@ def add_current_streams(world: World, cluster: RealCluster, usage: StreamUsage) 
     """Wait for a new sample and add its streams, because a short application ends between two regular samples."""
     cluster.monitor.sample_soon()
     world.run_until(world.now + _SAMPLE_TAKES_NS)
-    _add_sampled_streams(cluster, usage)
+    add_sampled_streams(cluster, usage)
 
 
-def _add_sampled_streams(cluster: RealCluster, usage: StreamUsage) -> None:
+def add_sampled_streams(cluster: RealCluster, usage: StreamUsage) -> None:
+    """Add the streams of the latest sample to ``usage``."""
     for streams in cluster.monitor.streams.values():
         for stream in streams.values():
             usage.add_stream(stream.config, [each.config for each in stream.consumer_detail])

@@ -206,7 +206,8 @@ def _add_whatif_command(commands: SubParsers) -> None:
         cluster.add_argument(f"--{kind}-latency", type=make_count_parser(500), default=default, metavar="MS", help=far)
     length = "the length of an outage (default: 20; at most 600)"
     cluster.add_argument("--down", type=make_count_parser(600), metavar="SECONDS", help=length)
-    _add_release_option(cluster, f"the server to run (default: {NEWEST}); Go builds a release of nats-server once")
+    which = f"the server to run (default: {NEWEST}); the first run of a release builds it with Go"
+    vocabulary.add_release_option(cluster, which)
     cluster.add_argument("--checkout", type=Path, metavar="FOLDER", help="run the nats-server source in this folder")
     add = parser.add_argument_group("the workload").add_argument
     rate = "messages per second (default: 3; at most 100); the running time grows with the rate"
@@ -399,7 +400,8 @@ def _add_output_options(parser: ArgumentParser) -> Options:
 def _add_server_options(parser: ArgumentParser, release: str = "", config: str = "") -> Options:
     """Add the options that ``read_server_choice`` reads."""
     server = parser.add_argument_group("the server")
-    _add_release_option(server, release or "the server to imitate or to run (default: the scenario's, usually refjs)")
+    which = release or "the server to imitate or to run (default: the scenario's, usually refjs)"
+    vocabulary.add_release_option(server, which)
     how = f"run nats-server itself in simulated time, by default {NEWEST}; the first run builds it with Go"
     server.add_argument("--real", action="store_true", help=how)
     server.add_argument("--checkout", type=Path, metavar="FOLDER", help="like --real, with the source in this folder")
@@ -429,8 +431,6 @@ def _add_verbose_option(options: Options) -> None:
     options.add_argument("-v", "--verbose", action="store_true", help=does)
 
 
-def _add_release_option(options: Options, does: str) -> None:
-    vocabulary.add_release_option(options, does)
 
 
 def _list_scenarios(args: Namespace) -> int:

@@ -78,12 +78,12 @@ def _explore_nats_server(args: Namespace) -> int:
     if args.upgrade_to == REFJS:
         raise BadInputError("refjs cannot join a real cluster; give --upgrade-to a release of nats-server")
     server, seed = read_server_choice(args), time_ns() if args.seed is None else args.seed
-    first = server.apply(Plan(0, 1))
-    build_programs(adapt_plan_to_simulated_time(first)[0])
+    first, _ = adapt_plan_to_simulated_time(server.apply(Plan(0, 1)))
+    build_programs(first)
     if args.upgrade_to:
         build_server(args.upgrade_to)
     args.out.mkdir(parents=True, exist_ok=True)
-    described = escape_control_chars(describe_planned_server(adapt_plan_to_simulated_time(first)[0]))
+    described = escape_control_chars(describe_planned_server(first))
     with SearchRun(args.budget) as search:
         journal = _Journal(args, corpus := Corpus())
         with search.playing(f"exploring {described}") as progress:
@@ -151,14 +151,14 @@ class _Journal:
         return runs if self._args.real or self._args.checkout else f"{runs}; {coverage}"
 
     def _save_failing_plan(self, run: Execution) -> Path:
-        is_real = run.plan.setup is not None and run.plan.setup.real
+        gets_folder = run.plan.is_real and run.shrunk_from
         name = run.harm or (run.violated_properties[0] if run.violated_properties else run.kind.value)
-        suffix = "" if is_real and run.shrunk_from else ".yaml"
+        suffix = "" if gets_folder else ".yaml"
         path: Path = self._args.out / f"{name}{suffix}"
         while path.exists():
             self._files[name] += 1
             path = self._args.out / f"{name}-{self._files[name] + 1}{suffix}"
-        if is_real and run.shrunk_from:  # The plan replays exactly, so the workers need not send the logs.
+        if gets_folder:  # The plan replays exactly, so the workers need not send the logs.
             save_simulated_run(run_plan(run.plan), path)
             return path / "plan.yaml"
         path.write_text(run.plan.dump(), encoding="utf-8")

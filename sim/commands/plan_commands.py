@@ -70,7 +70,7 @@ def check_saved_history(history: History, name: str = "") -> CheckResult:
             else check_plan(history, chosen, plan)
         )
     scenario = SCENARIOS.get(plan.scenario) if plan is not None else None
-    if scenario is None and plan is not None and plan.setup is not None and plan.setup.real:
+    if scenario is None and plan is not None and plan.is_real:
         scenario = SCENARIOS["fuzz"]  # It checks every property that holds for nats-server.
     if plan is None or scenario is None:
         return check_run(history)
@@ -113,7 +113,7 @@ def _find_scenario(name: str) -> Scenario:
 
 def _run_plan_with_progress(plan: Plan, description: str) -> Run:
     """Run a plan. A build of nats-server comes first, because it has a progress display of its own."""
-    if plan.setup is not None and plan.setup.real:
+    if plan.is_real:
         scenario = _find_scenario(plan.scenario)
         build_planned_servers(scenario, complete(scenario, plan.seed or 0, plan))
     with Progress(description):
@@ -233,7 +233,7 @@ def _generate_or_read_plan(args: Namespace) -> Plan:
 def _require_replayable_plan(kept: Kept, path: Path) -> Plan:
     if kept.plan is None:
         raise BadPlanError(f"{path} was not recorded by the simulator, so it cannot be run again")
-    if kept.history is not None and next(kept.history.of(Began)).real and not (kept.plan.setup or Setup()).real:
+    if kept.history is not None and next(kept.history.of(Began)).real and not kept.plan.is_real:
         raise BadPlanError(f"{path} was recorded in real time; rerun its plan with `refjs sim run --plan --start`")
     return kept.plan
 

@@ -58,7 +58,7 @@ def run_one(args: Namespace) -> int:
     if args.upgrade_to is not None:
         raise UsageError("--upgrade-to needs --start; in simulated time, an `upgrade` fault names its release")
     plan = read_server_choice(args).apply(plan)
-    if args.keep is not None and not (plan.setup or Setup()).real:
+    if args.keep is not None and not plan.is_real:
         raise UsageError("--keep applies only to real servers; add --real or --start")
     build_planned_servers(scenario, plan)
     if args.keep is not None:

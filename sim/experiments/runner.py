@@ -17,13 +17,14 @@ from refjs.core.cluster.weakening import list_stream_hosts
 from refjs.core.types.units import MILLISECOND, SECOND, Nanos
 from refjs.support.known_bugs import StreamUsage
 from sim.app.host import AppHost, server_urls
+from sim.app.real_samples import add_sampled_streams, follow_streams
 from sim.app.services import service
 from sim.clients.session import Caller
 from sim.clients.workload import stream_config_of
 from sim.deployments.deployment import Served
 from sim.deployments.jetstream_cluster import JetStreamCluster
 from sim.deployments.real.cluster import RealCluster
-from sim.deployments.real.simulated_fleet import SimulatedFleet, build_programs
+from sim.deployments.real.simulated_fleet import build_programs
 from sim.experiments.client import Client
 from sim.experiments.environment import ExperimentEnvironment
 from sim.experiments.wiretap import StreamDirectory, Wiretap
@@ -135,7 +136,7 @@ class Runner:
         if undone := cluster.undone():
             raise NotReadyError(undone[0])
         if self._starts and isinstance(cluster, RealCluster):
-            world.process(self._watch_real_streams(world, cluster))
+            follow_streams(world, cluster, self.usage)
         world.run_until(self._origin - CONNECTING_MS * MILLISECOND)
         if self._programs.coroutines:
             self._host_coroutines(world, history, plan)
@@ -149,21 +150,11 @@ class Runner:
             own = [each.config for each in consumers if each.stream == added.stream]
             self.usage.add_stream(stream_config_of(added), own)
         if isinstance(self._cluster, RealCluster):
-            self._note_real_streams(self._cluster)
+            add_sampled_streams(self._cluster, self.usage)
             return
         for part in (self._cluster, *self._cluster.leaves.values()):
             for host in (host for broker in part.list_running_brokers() for host in list_stream_hosts(broker)):
                 self.usage.add_replica(host)
-
-    def _note_real_streams(self, cluster: RealCluster) -> None:
-        for stream in (each for held in cluster.monitor.streams.values() for each in held.values()):
-            self.usage.add_stream(stream.config, [each.config for each in stream.consumer_detail])
-
-    def _watch_real_streams(self, world: World, cluster: RealCluster) -> ProcessGenerator:
-        """Note the streams in each sample, because a program can delete its streams before the end."""
-        while True:
-            yield world.timeout(SimulatedFleet.sample_ns)
-            self._note_real_streams(cluster)
 
     def _run_process(self, name: str, world: World, _cluster: Cluster) -> ProcessGenerator:
         yield world.timeout((self._starts[name] - CONNECTING_MS) * MILLISECOND)
@@ -240,7 +231,7 @@ class Runner:
 
 def build_servers(plan: Plan) -> None:
     """Build the releases of nats-server that a plan runs, unless they are cached. Raise ``ValueError`` on failure."""
-    if plan.setup is not None and plan.setup.real:
+    if plan.is_real:
         try:
             build_programs(adapt_plan_to_simulated_time(plan)[0])
         except BuildError as error:

@@ -92,7 +92,7 @@ def draw(history: History, judgement: CheckResult | None = None, *, origin: Nano
         _shade_fault_periods(axes, evidence)
         tidy(axes)
     plan, is_real = plan_of(history), any(began.real for began in history.of(Began))
-    is_simulated = plan is not None and (not is_real or (plan.setup is not None and plan.setup.real))
+    is_simulated = plan is not None and (not is_real or plan.is_real)
     backlog.set_xlabel("simulated time [s]" if is_simulated else "time [s]", color=QUIET)
     if origin:
         ticks = AutoLocator().tick_values(0, (evidence.ended_at - origin) / SECOND)

@@ -163,6 +163,11 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     known_failure: KnownFailure | None = None
 
     @property
+    def is_real(self) -> bool:
+        """Whether nats-server itself plays the plan, in simulated time."""
+        return self.setup is not None and self.setup.real
+
+    @property
     def server_names(self) -> tuple[str, ...]:
         """The names of the initial servers, followed by the servers that may join later."""
         servers = (self.setup or Setup()).servers + max_added_servers(self.faults)

@@ -61,7 +61,7 @@ def describe_ignored_settings(scenario: Scenario, plan: Plan) -> list[str]:
     Raises ``BadPlanError`` if the plan is not valid for the scenario.
     """
     check(plan)
-    if plan.setup is not None and plan.setup.real:  # The run's notes say what real servers have not played.
+    if plan.is_real:  # The run's notes say what real servers have not played.
         return []
     world = World(0)
     _, cluster = deploy(scenario, world, History(world), plan)

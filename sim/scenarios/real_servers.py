@@ -40,7 +40,7 @@ def load_server_choice(
 
 def build_planned_servers(scenario: Scenario, plan: Plan) -> None:
     """Build the real servers of a complete plan, if it has any. Raise ``BadInputError`` if they cannot play it."""
-    if plan.setup is not None and plan.setup.real:
+    if plan.is_real:
         check(plan)
         played, _ = adapt_plan_to_simulated_time(plan)
         check_playable(scenario.name, played, has_programs=scenario.guest is not None)

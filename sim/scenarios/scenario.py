@@ -224,11 +224,11 @@ def measure_cpu_seconds() -> float:
 
 def check_plan(history: History, scenario: Scenario, plan: Plan) -> CheckResult:
     """Check the history of a plan. nats-server is judged only by the guarantees that any JetStream server must give."""
-    properties, is_real = promised(scenario, plan), plan.setup is not None and plan.setup.real
-    if is_real:
+    properties = promised(scenario, plan)
+    if plan.is_real:
         properties = tuple(each for each in properties if each in HARMFUL)
     result = check_run(history, properties, scenario.checkers, expects_emptied_streams=not scenario.clients)
-    return keep_harmful_violations(history, result) if is_real and properties else result
+    return keep_harmful_violations(history, result) if plan.is_real and properties else result
 
 
 def promised(scenario: Scenario, plan: Plan) -> tuple[str, ...]:

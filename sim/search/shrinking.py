@@ -173,7 +173,7 @@ def shrink(
     search = _Search(failing, run, failure or failure_to_preserve(failing.result), is_over)
     yield search.progress
     whole_ms = quiet_ms = failing.plan.end_ms - failing.plan.heal_ms
-    if not _is_real(failing.plan):  # With less time, a slow recovery of nats-server would pass for the failure.
+    if not failing.plan.is_real:  # With less time, a slow recovery of nats-server would pass for the failure.
         whole_ms = min(QUIET_MS, whole_ms)
         quiet_ms = min(search.failure.required_time_after_heal_ms, whole_ms)
     for steps, seeds in product((_OF_LINES, _OF_LINES + _OF_NUMBERS), (1, SEEDS_TRIED)):
@@ -408,12 +408,10 @@ def list_settings(plan: Plan) -> list[Part]:
     created = (
         (index, each) for index, each in enumerate(plan.clients or ()) if isinstance(each, AddStream | AddConsumer)
     )
-    needed = _NEEDED_ON_NATS_SERVER if _is_real(plan) else ()
+    needed = _NEEDED_ON_NATS_SERVER if plan.is_real else ()
     return [(name, index) for index, action in created for name in action.config if name not in needed]
 
 
-def _is_real(plan: Plan) -> bool:
-    return plan.setup is not None and plan.setup.real
 
 
 def without_parts(plan: Plan, parts: Collection[Part]) -> Plan:

@@ -216,7 +216,7 @@ class Monitor:
         if page is None:
             return
         self.streams[host.name] = page.streams_by_name()
-        for name, stream in page.streams_by_name().items():
+        for name, stream in self.streams[host.name].items():
             group, state = stream.cluster.raft_group or stream.stream_raft_group, stream.state
             self._names[group] = f"$G/{name}-{group.rpartition('-')[2]}"
             counts = state.first_seq, state.last_seq, state.messages, state.bytes, state.num_deleted

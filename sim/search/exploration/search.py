@@ -275,7 +275,7 @@ def _summarize_run(outcome: Run, coverage: frozenset[str]) -> Execution:
 
 def _find_worst_harm(outcome: Run) -> Harm | None:
     """Return the harm that has caused the verdict on a run of nats-server."""
-    if outcome.plan.setup is None or not outcome.plan.setup.real:
+    if not outcome.plan.is_real:
         return None
     return next(
         (each for each in find_harms(outcome.history, outcome.result) if each.kind is outcome.result.kind), None
