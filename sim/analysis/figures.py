@@ -21,7 +21,7 @@ from sim.plans.actions import Action
 
 @dataclass(frozen=True, slots=True)
 class Figures:
-    """What a run did to its clients. An endless time is ``inf``, and what the history cannot tell is ``UNKNOWN``."""
+    """What a run did to its clients. An endless wait is ``inf``, and a figure without data is ``UNKNOWN``."""
 
     offered: int
     """The messages that arrived at the publishers. Each is acknowledged, refused or unanswered."""

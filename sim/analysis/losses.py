@@ -15,7 +15,7 @@ class Losses(NamedTuple):
     """The acknowledged messages that a run has lost. Each message is named by its original publish."""
 
     in_streams: dict[Publish, Publish]
-    """The messages that at least one replica of their stream has lost, each with the publish whose ack was broken."""
+    """The messages that at least one replica of their stream has lost, each with the publish that is missing."""
     in_copies: dict[Publish, None]
     """The other messages that a mirror or a stream with sources will never get, in order."""
     deleted: set[Publish]

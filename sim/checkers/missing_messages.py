@@ -37,7 +37,7 @@ class Messages:
         """One publish for each sequence at which a message was acknowledged, in invocation order."""
         owners = {each.seq: each for each in self.acks}
         self.displaced = {each: owners[each.seq] for each in self.acks if owners[each.seq] is not each}
-        """The publishes whose sequence was given out again, each with the last publish that got it."""
+        """Maps each publish whose sequence was reused to the last publish with that sequence."""
 
     def list_originals(self) -> list[Publish]:
         """Return one publish for each message, in invocation order."""
@@ -49,13 +49,13 @@ class Messages:
         return held.get(publish.seq) == publish.value and (later is None or later.value != publish.value)
 
     def is_rolled_back(self, publish: Publish, last_seq: Seq) -> bool:
-        """Return whether the stream has given a message's sequence out again, or ends before that sequence."""
+        """Return whether the stream has reused a message's sequence, or ends before that sequence."""
         return publish.seq > last_seq or publish in self.displaced
 
 
 @final
 class Loss:
-    """The lost messages of one stream. Each dictionary maps an original to the publish whose ack was broken."""
+    """The lost messages of one stream. Each dictionary maps an original to the acknowledged publish that is missing."""
 
     __slots__ = ("everywhere", "on_server")
 

@@ -1,4 +1,4 @@
-"""A publisher whose messages arrive whether or not the servers are well."""
+"""A publisher that keeps getting new messages during an outage."""
 
 from collections import deque
 from collections.abc import Iterator

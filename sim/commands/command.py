@@ -298,7 +298,7 @@ def _add_gallery_command(commands: SubParsers) -> None:
     parser.add_argument("finding", nargs="*", metavar="FINDING", help=f"the findings to run (default: all): {names}")
     vocabulary.add_json_option(parser, "print one line of JSON per finding")
     parser.add_argument("--plans", action="store_true", help="print the plan of each finding as YAML")
-    real = "run nats-server itself, for the findings that have a plan for it; the first run builds it with Go"
+    real = "show the bugs on nats-server itself, where a plan exists; the first run builds it with Go"
     parser.add_argument("--real", action="store_true", help=real)
     parser.set_defaults(sim_run=_make_lazy_command("gallery_command", "show_gallery"))
 
@@ -429,8 +429,6 @@ def _add_scheduler_option(options: Options) -> None:
 def _add_verbose_option(options: Options) -> None:
     does = "also print the verdict on every property, and the reason if one was not checked"
     options.add_argument("-v", "--verbose", action="store_true", help=does)
-
-
 
 
 def _list_scenarios(args: Namespace) -> int:

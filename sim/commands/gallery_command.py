@@ -28,7 +28,7 @@ def show_gallery(args: Namespace) -> int:
     findings, reproduce = (REAL_FINDINGS, show_on_real_releases) if args.real else (FINDINGS, show)
     names = [finding.name for finding in findings]
     if unknown := [name for name in args.finding if name not in names]:
-        what = "no plan for nats-server itself shows the" if args.real else "unknown"
+        what = "--real has no plan for the" if args.real else "unknown"
         raise UnknownFindingError(f"{what} finding {unknown[0]!r}; choose from {', '.join(names)}")
     chosen = [finding for finding in findings if not args.finding or finding.name in args.finding]
     reproductions: list[Reproduction] = []

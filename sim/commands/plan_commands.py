@@ -39,7 +39,6 @@ from sim.scenarios.run_checks import check_run
 from sim.scenarios.scenario import Run, Scenario, check_plan, complete, generate_plan, run
 from sim.search.shrinking import Progress as Shrunk
 from sim.search.shrinking import plan_size, shrink
-from sim.world.setup import Setup
 
 _HISTORY_BEGINS: Final = re.compile(rb'\s*\{[^\n]*"type"\s*:')
 

@@ -30,7 +30,6 @@ from sim.scenarios.plan_generator import FAULT_FREE_MS
 from sim.scenarios.real_servers import build_planned_servers
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import Run, Scenario, complete, generate_plan, run
-from sim.world.setup import Setup
 lazy from sim.commands import real_output
 lazy from sim.commands.bug_report import find_known_failure, save_simulated_run, write_bug_report
 lazy from sim.real.runner import create_run_folder, run_real
@@ -56,7 +55,7 @@ def run_one(args: Namespace) -> int:
     if args.start is not None:
         return _run_on_real_servers(args, scenario, seed, plan)
     if args.upgrade_to is not None:
-        raise UsageError("--upgrade-to needs --start; in simulated time, an `upgrade` fault names its release")
+        raise UsageError("--upgrade-to needs --start; in a simulation, set `release` in the plan's `upgrade` fault")
     plan = read_server_choice(args).apply(plan)
     if args.keep is not None and not plan.is_real:
         raise UsageError("--keep applies only to real servers; add --real or --start")

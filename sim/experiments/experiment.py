@@ -218,7 +218,7 @@ class Experiment:
         """Add publishers, named ``p1`` onwards, at which ``rate`` messages per second arrive in total.
 
         The ``arrivals`` are ``"steady"`` or ``"poisson"``, with ``burst`` messages at a time. A publisher holds
-        ``buffer`` messages, has ``in_flight`` on their way, and stops after ``count``. Each payload has ``size`` bytes.
+        ``buffer`` messages, sends ``in_flight`` at once, and stops after ``count``. Each payload has ``size`` bytes.
         ``retry`` is a ``Retry`` or an official client, such as ``"nats.go"``. Without ``ids``, a message is retried
         only if it was certainly not stored.
         """

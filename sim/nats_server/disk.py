@@ -56,7 +56,7 @@ class Disk:
             self._strays.setdefault(inode, []).append(change)
 
     def record_sync(self, inode: int, *, is_new: bool) -> None:
-        """Make the changes of a file durable. A new file has none, whatever the last file with its inode had."""
+        """Make a file's changes durable. A new file can reuse an inode, so forget the changes of its old owner."""
         self._unsynced.pop(inode, None)
         if is_new:
             self._strays.pop(inode, None)

@@ -139,9 +139,9 @@ class Publish(_Action, tag="publish", frozen=True):
 
 @final
 class Offer(_Action, tag="offer", frozen=True):
-    """Messages arrive at a publisher at ``rate`` per second until ``until_ms``, whether or not the servers are well.
+    """Messages arrive at a publisher at ``rate`` per second until ``until_ms``, even during an outage.
 
-    The publisher holds up to ``buffer`` messages, and has up to ``in_flight`` of them on their way.
+    The publisher holds up to ``buffer`` messages, and has up to ``in_flight`` of them awaiting an ack.
     """
 
     client: Name

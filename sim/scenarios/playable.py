@@ -60,7 +60,7 @@ def check_playable(scenario: str, plan: Plan, *, has_programs: bool = False) -> 
         raise BadPlanError("the plan creates no stream that real servers could be tested with; add `add_stream`")
     setup = plan.setup or Setup()
     if (servers := len(plan.server_names) + setup.leaf_nodes) > SERVERS_MAX:
-        raise BadPlanError(f"the plan has {servers} servers, but at most {SERVERS_MAX} can be real")
+        raise BadPlanError(f"the plan has {servers} servers, but at most {SERVERS_MAX} real servers can run")
     if setup.supercluster and len({site.region or site.name for site in setup.sites if site.servers}) <= 1:
         raise BadPlanError("a supercluster needs servers in two regions; add sites, or remove `supercluster`")
 
@@ -70,7 +70,7 @@ def adapt_plan_to_simulated_time(plan: Plan) -> tuple[Plan, list[NotPlayed]]:
     plan, omitted = _adapt_clients_and_setup(plan)
     setup = plan.setup or Setup()
     if setup.release == REFJS or setup.without:
-        raise BadPlanError("only nats-server can be real; choose one of its releases, without disabled guarantees")
+        raise BadPlanError("--real runs only nats-server; choose one of its releases, and remove `without`")
     upgrades = [each for each in plan.faults if isinstance(each, f.Upgrade) and each.release == REFJS]
     instead = f"an upgrade to {describe_release(NEWEST)}"
     omitted += [NotPlayed(f.describe(each), "refjs cannot join a real cluster", instead) for each in upgrades]

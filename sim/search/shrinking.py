@@ -412,8 +412,6 @@ def list_settings(plan: Plan) -> list[Part]:
     return [(name, index) for index, action in created for name in action.config if name not in needed]
 
 
-
-
 def without_parts(plan: Plan, parts: Collection[Part]) -> Plan:
     """Remove parts of a plan, along with the actions and faults that depend on them."""
     actions = tuple(

@@ -73,7 +73,7 @@ class Fleet[M: Machine](ABC):
         self.gone: set[str] = set()
         """The servers that are permanently down."""
         self.on_election: Callable[[], None] = lambda: None
-        """Is called if the fleet has a sign that a leader has changed."""
+        """Is called when a server's log suggests that a leader has changed."""
         for _ in range(self.setup.servers):
             self.add_stopped_server()
         for name in self.setup.leaf_node_names:

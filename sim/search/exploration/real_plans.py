@@ -128,7 +128,7 @@ def _generate_damage(rng: Rng, scope: Scope) -> list[f.Fault]:
 
 
 def _can_be_judged(fault: f.Fault) -> bool:
-    """Return whether a fault can strike nats-server, and leaves it no choice about what to keep."""
+    """Return whether nats-server supports a fault, and must keep all its data through it."""
     if isinstance(fault, f.Ambush):
         return fault.cue in (*VISIBLE_CUES, *FILE_EVENTS)
     return not isinstance(fault, f.Upgrade | f.Quota | f.Reconfigure)

@@ -223,7 +223,7 @@ class _Failures:
                 yield self._shrink_next_failure()
 
     def shrink_the_rest(self) -> Iterator[_Work]:
-        """Shrink one plan of each symptom that has none yet. An old release leaves dozens, of a minute each."""
+        """Shrink one plan for each symptom that has no shrunk plan. Shrinking them all could take an hour."""
         while self._unshrunk:
             yield self._shrink_next_failure(only_new_symptom=True)
 

@@ -74,9 +74,9 @@ def test_stream_of_a_supercluster_stays_in_its_region_and_outlives_another() -> 
 @pytest.mark.parametrize(
     ("setup", "sentence"),
     [
-        ({"real": True, "release": "refjs"}, "only nats-server can be real"),
+        ({"real": True, "release": "refjs"}, "--real runs only nats-server"),
         ({"real": True, "supercluster": True}, "a supercluster needs servers in two regions"),
-        ({"real": True, "servers": 16}, "at most 15 can be real"),
+        ({"real": True, "servers": 16}, "at most 15 real servers can run"),
         ({"supercluster": True}, "apply only to real servers; add --real"),
     ],
 )
